@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 const PURE: &[&str] = &[
     "host/executor/supervise",
     "replicated_log/paxos",
-    "scheduler/domain",
     "scheduler/engine",
+    "scheduler/policy",
     "shared/model",
     "shared/protocol",
     "shared/thrift",

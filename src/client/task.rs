@@ -1,8 +1,8 @@
 //! Accessors for the tasks in a scheduler response.
 
 use crate::session::instance_of;
-use aurora_domain::update::exclusive_resource;
 use aurora_model::{Cause, RuntimeConfig};
+use aurora_policy::update::exclusive_resource;
 use aurora_thrift::api::{
     self, ACTIVE_STATES, JobConfiguration, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent,
 };

@@ -23,7 +23,6 @@ use aurora_discovery::endpoints::EndpointRegistry;
 use aurora_discovery::webhook::{Counters, Webhook};
 use aurora_driver::embedded::{EmbeddedDriver, TaskCalls};
 use aurora_driver::mesos::{self, MesosDriver, MesosOptions};
-use aurora_http::{ForwardOptions, HttpState, Operator, TaskPeers};
 use aurora_mesos_calls::MesosCalls;
 use aurora_model::AgentId;
 use aurora_net::Protocol;
@@ -35,6 +34,7 @@ use aurora_net::rt::{self, Backlog, Fiber, Shutdown, ShutdownTrigger};
 use aurora_net::tls::ServerTls;
 use aurora_protocol::driver::{Driver, DriverEvent};
 use aurora_replog::{LogEvent, LogHandle, NetworkSetup, Role, Standing};
+use aurora_routes::{ForwardOptions, HttpState, Operator, TaskPeers};
 use aurora_scheduler::bundles::Bundles;
 use aurora_scheduler::coordinator;
 use aurora_scheduler::keys::Keys;
@@ -185,7 +185,7 @@ async fn start(
     let (done, is_done) = Shutdown::new();
     let reason = "the scheduler is waiting for its peers in ZooKeeper";
     let health =
-        aurora_http::serve_opening(listeners(&http, None, &plan)?, reason, is_done.clone());
+        aurora_routes::serve_opening(listeners(&http, None, &plan)?, reason, is_done.clone());
     let health = rt::spawn("http while discovering", health);
     let stopped = async {
         stop_on_signal(signals.clone(), done.clone())
@@ -372,7 +372,7 @@ fn serve_http(
     };
     rt::spawn(
         "http",
-        aurora_http::serve(listeners, state, limits, shutdown),
+        aurora_routes::serve(listeners, state, limits, shutdown),
     )
 }
 
@@ -452,7 +452,7 @@ async fn open_log(
     network: Option<NetworkSetup>,
 ) -> Result<(LogHandle, Receiver<LogEvent>), Failure> {
     let (opened, is_opened) = Shutdown::new();
-    let alive = aurora_http::serve_opening(port, "the scheduler is reading its log", is_opened);
+    let alive = aurora_routes::serve_opening(port, "the scheduler is reading its log", is_opened);
     let alive = rt::spawn("http while opening", alive);
     let (options, has_key) = (plan.log.clone(), network.is_some());
     let open = || aurora_replog::open(options, network, Rng::from_os());
@@ -620,7 +620,7 @@ fn http_state(
     let cluster = Arc::clone(&services.cluster);
     HttpState {
         public_networks: Arc::new(move || cluster.public_networks()),
-        backups: Some(aurora_http::BackupSource {
+        backups: Some(aurora_routes::BackupSource {
             backups: services.backups.clone(),
             scheduler: services.scheduler.clone(),
         }),

@@ -17,15 +17,15 @@ mod figures;
 
 use aurora_access::{Access, AccessOptions, Mechanism, RealmSource, hash_password};
 use aurora_base::clock::{Instant, Timestamp};
-use aurora_domain::placement::{PendingReason, ResourceKind};
 use aurora_engine::view::{AgentView, PendingGroup};
 use aurora_engine::view::{Lifecycle, View};
-use aurora_http::{ApiCall, ApiReply, ApiService, BoxFuture, HttpState, Source};
 use aurora_model::{
     AgentId, AgentSession, MaintenanceMode, Ports, Resources, ScheduleStatus, TaskId,
 };
 use aurora_net::http1::Limits;
 use aurora_net::rt::{self, Shutdown};
+use aurora_policy::placement::{PendingReason, ResourceKind};
+use aurora_routes::{ApiCall, ApiReply, ApiService, BoxFuture, HttpState, Source};
 use aurora_storage::{Op, Tables};
 use aurora_testkit::tasks;
 use aurora_testkit::temp_dir;
@@ -175,7 +175,7 @@ fn start_ours() -> SocketAddr {
     state.access = rules();
     rt::spawn(
         "server",
-        aurora_http::serve(listener, state, Limits::default(), shutdown),
+        aurora_routes::serve(listener, state, Limits::default(), shutdown),
     )
     .detach();
     address

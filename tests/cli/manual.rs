@@ -514,7 +514,7 @@ fn limits_page_states_the_flag_defaults() {
 
 #[test]
 fn metrics_page_lists_every_labeled_series() {
-    let code = sources(Path::new("src/web/http/metrics"));
+    let code = sources(Path::new("src/web/routes/metrics"));
     let actual = captures(r#"\n    [A-Z_]+ "(\w+)" ""#, &code);
     let mut documented = first_column(&section_rows("metrics-reference.md", "Labeled series"));
     documented.remove("Series");

@@ -256,7 +256,7 @@ def failures_quote_no_secret(cluster):
 def secrets_appear_nowhere(cluster):
     leader = cluster.leader()
     leader.run("aurora_admin scheduler_backup_now local")
-    routes = re.findall(r'"([^":*]+)" => GET ', (PROJECT / "src/web/http/routes.rs").read_text())
+    routes = re.findall(r'"([^":*]+)" => GET ', (PROJECT / "src/web/routes/routes.rs").read_text())
     routes += [f"/scheduler/shop/prod/{job}" for job in ("db", "web", "web/0", "backup")]
     routes += [f"/scheduler/shop/prod/leak-{kind}" for kind in LEAKS]
     pages = [leader.run(f"{CURL_AS_ROOT}{route} || :") for route in routes]

@@ -7,12 +7,12 @@ use aurora_access::{Access, AccessOptions, Mechanism, fixture};
 use aurora_api::{Api, ApiConfig};
 use aurora_base::clock;
 use aurora_engine::view::{Lifecycle, View};
-use aurora_http::{HttpState, Operator, TrustedProxies};
 use aurora_model::{AgentId, JobKey, ScheduleStatus, TaskId};
 use aurora_net::http1::{self, Limits};
 use aurora_net::network::IpNetwork;
 use aurora_net::rt;
 use aurora_protocol::task_calls::{LogQuery, TaskCall, TaskPosition};
+use aurora_routes::{HttpState, Operator, TrustedProxies};
 use aurora_scheduler::Handle;
 use aurora_storage::{Op, Tables};
 use aurora_testkit::tasks;
@@ -109,7 +109,7 @@ fn server(access: Arc<Access>, trusted_proxies: TrustedProxies) -> Server {
         )
     };
     state.live.renew(state.source.tables().tasks());
-    let handler = Arc::new(aurora_http::handler(state, &Limits::default()));
+    let handler = Arc::new(aurora_routes::handler(state, &Limits::default()));
     let connections = AtomicU64::new(0);
     Box::new(move |input| {
         // Failed logins are delayed, so each connection has a new address and ends after a few responses.

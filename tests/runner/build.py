@@ -18,7 +18,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[2]
 MESSAGES = ROOT / "target/tests/build.json"
 # The long simulations spend far more time in these crates than it takes to optimize them. Debug assertions stay on.
-SIMULATED_CRATES = ["base", "domain", "engine", "model", "storage", "validator"]
+SIMULATED_CRATES = ["base", "engine", "model", "policy", "storage", "validator"]
 
 
 @dataclass

@@ -25,7 +25,7 @@ ISOLATE = [
 # 101 is the status of a failed Rust test.
 MUST_FAIL = ["sh", "-c", '"$@"; [ $? = 101 ] || { echo "it is listed as different, but did not fail"; exit 1; }', "sh"]
 # Their unit tests use neither the network nor the real clock.
-PURE_CRATES = {f"aurora_{it}" for it in ("domain", "engine", "model", "paxos", "protocol", "storage", "thrift")}
+PURE_CRATES = {f"aurora_{it}" for it in ("engine", "model", "paxos", "policy", "protocol", "storage", "thrift")}
 
 
 class Unavailable(Exception):

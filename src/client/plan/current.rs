@@ -6,8 +6,8 @@ use crate::key::ClusterJob;
 use crate::render::fields::{Difference, differences};
 use crate::session::Session;
 use crate::transport::scheduler::Retry;
-use aurora_domain::update::is_same_config;
 use aurora_model::JobKey;
+use aurora_policy::update::is_same_config;
 use aurora_thrift::api::ListData;
 use aurora_thrift::api::{DataStatus, DataUsage, ListDataResult};
 use aurora_thrift::api::{

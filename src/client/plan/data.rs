@@ -6,8 +6,8 @@ use super::current::{data_directories, job_of};
 use super::step::{Action, Kind, Step};
 use crate::convert;
 use crate::session::Session;
-use aurora_domain::update::consequences::{detached_data, vanished_data};
 use aurora_model::{Incoming, JobKey};
+use aurora_policy::update::consequences::{detached_data, vanished_data};
 use aurora_thrift::api::{DataDirectory, DataStatus, DataUsage, JobConfiguration, ListData};
 use std::collections::{BTreeMap, BTreeSet};
 

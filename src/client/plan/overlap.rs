@@ -4,8 +4,8 @@ use super::request::{instances, update_diff};
 use super::step::{Action, Step};
 use crate::exit::Outcome;
 use crate::session::Session;
-use aurora_domain::update::{exclusive_resource, first_batch, interrupts_service};
 use aurora_model::RuntimeConfig;
+use aurora_policy::update::{exclusive_resource, first_batch, interrupts_service};
 use aurora_thrift::api::OverlapForecast;
 use aurora_thrift::convert::update_settings;
 

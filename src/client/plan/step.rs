@@ -16,8 +16,8 @@ use crate::task::{
 };
 use crate::transport::scheduler::{COMMAND_FAILURE, Retry};
 use crate::wait::{self, Stopping};
-use aurora_domain::update::consequences::{major_changes, public_changes};
 use aurora_model::RuntimeConfig;
+use aurora_policy::update::consequences::{major_changes, public_changes};
 use aurora_thrift::api::{
     Application, Deployment, FindingKind, FindingSeverity, GetJobVersionsResult, JobConfiguration,
     JobUpdateDetails, JobUpdateKey, JobUpdateSettings, JobUpdateStatus, Misfit, ResponseResult,

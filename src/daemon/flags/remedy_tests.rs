@@ -5,7 +5,7 @@
 use super::{
     AGENT_FLAGS, Flag, Kind, OBSERVER_FLAGS, QUICKSTART_FLAGS, SCHEDULER_FLAGS, Values, find,
 };
-use aurora_domain::validate::EnvironmentRule;
+use aurora_policy::validate::EnvironmentRule;
 use aurora_testkit::{repository, temp_dir};
 use regex_lite::Regex;
 use std::collections::BTreeMap;

@@ -14,11 +14,11 @@ use super::updates;
 use super::versions;
 use crate::command::Command;
 use aurora_base::version;
-use aurora_domain::lifecycle::Outcome;
-use aurora_domain::quota;
 use aurora_model::{
     Cause, InstanceId, JobConfiguration, JobKey, ScheduleStatus, ScheduledTask, TaskConfig,
 };
+use aurora_policy::lifecycle::Outcome;
+use aurora_policy::quota;
 use aurora_storage::stored;
 use aurora_storage::{Reply, ReplyCode, Tables};
 use std::collections::BTreeSet;
@@ -306,7 +306,7 @@ pub(super) fn check_not_updating(step: &Step<'_>, job: &JobKey) -> Result<(), Re
 }
 
 pub(super) fn check_kept_workdir(config: &TaskConfig, instances: u32) -> Result<(), Reply> {
-    let checked = aurora_domain::validate::kept_workdir::check_instances(config, instances);
+    let checked = aurora_policy::validate::kept_workdir::check_instances(config, instances);
     checked.map_err(|it| Reply::invalid(it.message))
 }
 

@@ -2,11 +2,11 @@
 
 use arcstr::ArcStr;
 use aurora_base::backoff::Backoff;
-use aurora_domain::flapping::Flapping;
-use aurora_domain::placement::OfferOrder;
-use aurora_domain::sla::SlaRules;
 use aurora_model::tier::Tiers;
 use aurora_model::{ExecutorSetup, MilliCpus, Resources};
+use aurora_policy::flapping::Flapping;
+use aurora_policy::placement::OfferOrder;
+use aurora_policy::sla::SlaRules;
 use aurora_storage::secrets::SecretCipher;
 use std::sync::Arc;
 use std::time::Duration;

@@ -14,12 +14,12 @@ use crate::command::SubmitError;
 use arcstr::ArcStr;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::rng::Rng;
-use aurora_domain::age::{Ages, is_ahead};
-use aurora_domain::lifecycle::{self, Effect, Outcome, TransitionContext};
 use aurora_model::{
     AgentId, Cause, Exit, InstanceKey, JobKey, NamedPorts, ScheduleStatus, ScheduledTask,
     TaskConfig, TaskEvent, TaskId, UNSECURE,
 };
+use aurora_policy::age::{Ages, is_ahead};
+use aurora_policy::lifecycle::{self, Effect, Outcome, TransitionContext};
 use aurora_storage::Reply;
 use aurora_storage::{Op, Tables};
 use foldhash::HashMap;

@@ -2,10 +2,10 @@
 
 use super::handle::Handle;
 use aurora_base::{clock, stats};
-use aurora_domain::age::Ages;
-use aurora_domain::sla::{MetricSelection, Window, compute_metrics};
-use aurora_domain::usage::{FreeResources, consumption, empty_slots};
 use aurora_net::rt;
+use aurora_policy::age::Ages;
+use aurora_policy::sla::{MetricSelection, Window, compute_metrics};
+use aurora_policy::usage::{FreeResources, consumption, empty_slots};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -3,11 +3,11 @@
 use super::op::ApplyError;
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged_enum;
-use aurora_domain::update::resumed;
 use aurora_model::{
     InstanceId, InstanceUpdateEvent, JobKey, JobUpdate, ScheduledTask, UpdateAction, UpdateEvent,
     UpdateKey, UpdateStatus,
 };
+use aurora_policy::update::resumed;
 use imbl::{OrdMap, Vector};
 use std::ops::Bound;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The resource consumption of roles, according to the quota rules.
 
 use super::tables::Tables;
-use aurora_domain::quota::Consumption;
 use aurora_model::InstanceConfig;
+use aurora_policy::quota::Consumption;
 
 impl Tables {
     /// Returns the current consumption of a role's jobs, including cron templates.

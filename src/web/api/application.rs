@@ -3,9 +3,9 @@
 use super::respond::{self, Handled, ReadResult};
 use super::{Api, Origin};
 use aurora_access::Caller;
-use aurora_domain::update::check_settings;
 use aurora_engine::command::{Command, DeployCommand, JobAction, JobCommand};
 use aurora_model::{JobKey, UpdateSettings, is_identifier};
+use aurora_policy::update::check_settings;
 use aurora_storage::{Application, JobState, Tables};
 use aurora_thrift::api::{
     ApplicationJob, DeployedJob, Deployment, GetApplication, GetApplicationResult,

@@ -3,8 +3,8 @@
 use super::respond::Handled;
 use super::respond::{self};
 use super::{Api, Origin, Outcome, update_changes};
-use aurora_domain::validate::check_runnable;
 use aurora_engine::command::{Command, SubmitError};
+use aurora_policy::validate::check_runnable;
 use aurora_thrift::convert;
 use aurora_thrift::service::{AddInstances, CreateJob, KillTasks, RestartShards};
 

@@ -3,9 +3,9 @@
 use super::respond::Handled;
 
 use super::{Api, Origin, respond};
-use aurora_domain::cron::Schedule;
-use aurora_domain::validate::check_runnable;
 use aurora_engine::command::{Command, DataCommand};
+use aurora_policy::cron::Schedule;
+use aurora_policy::validate::check_runnable;
 use aurora_thrift::api;
 use aurora_thrift::service::{DescheduleCronJob, StartCronJob};
 use std::collections::BTreeSet;

@@ -4,11 +4,11 @@ use super::Api;
 use super::application::second_copy_warning;
 use super::respond::{self, ReadResult};
 use aurora_base::clock;
-use aurora_domain::cron::Schedule;
 use aurora_engine::check_port_conflicts;
 use aurora_engine::command::{Command, UpdateCommand};
 use aurora_engine::view::{Forecast, Remedy};
 use aurora_model::{JobKey, TaskConfig, UNSECURE};
+use aurora_policy::cron::Schedule;
 use aurora_storage::{ReplyCode, Tables};
 use aurora_thrift::api::{
     Deployment, FindingKind, JobConfiguration, JobUpdateRequest, Misfit, PopulateJobResult,

@@ -1,11 +1,11 @@
 //! Decides whether a job may expose its ports, and reports the hosts that cannot serve them.
 
 use super::{Api, validate};
-use aurora_domain::validate::{Invalid, reject};
 use aurora_engine::check_port_conflicts;
 use aurora_engine::view::{AgentView, View};
 use aurora_model::job_data::JobData;
 use aurora_model::{Capability, DockerParameter, Network, ObserverPort, TaskConfig, edge};
+use aurora_policy::validate::{Invalid, reject};
 use aurora_thrift::api::{JobConfiguration, JobProblemKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;

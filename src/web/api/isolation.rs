@@ -1,8 +1,8 @@
 //! Keeps a job from losing its isolation, or from having less of it than it seems, without notice.
 
 use super::Api;
-use aurora_domain::validate::{Invalid, reject};
 use aurora_model::{Capability, Network, TaskConfig};
+use aurora_policy::validate::{Invalid, reject};
 use aurora_storage::JobState;
 use aurora_storage::Tables;
 use aurora_thrift::api::JobConfiguration;

@@ -1,9 +1,9 @@
 //! Predicts whether an update can start each new task before it stops the old one.
 
-use aurora_domain::quota;
-use aurora_domain::update::{Diff, OverlapConflict, largest_batch, overlap_conflict};
 use aurora_engine::command::UpdateRequest;
 use aurora_engine::view::Forecast;
+use aurora_policy::quota;
+use aurora_policy::update::{Diff, OverlapConflict, largest_batch, overlap_conflict};
 use aurora_storage::Tables;
 use aurora_thrift::api::OverlapForecast;
 

@@ -4,9 +4,9 @@ use super::query::{fetch, non_blank, show, task_query};
 use super::respond::{self, Listing, ReadResult};
 use super::{Api, redact};
 use aurora_access::Caller;
-use aurora_domain::temporary::parent;
-use aurora_domain::validate::Invalid;
 use aurora_model::{Quota, ScheduleStatus, ScheduledTask};
+use aurora_policy::temporary::parent;
+use aurora_policy::validate::Invalid;
 use aurora_thrift::api::*;
 use aurora_thrift::convert::{quota_to_wire, scheduled_task_to_wire, task_config_to_wire};
 use aurora_thrift::service::{

@@ -2,7 +2,7 @@
 
 use super::Outcome;
 use aurora_base::format::shorten;
-use aurora_domain::validate::Invalid;
+use aurora_policy::validate::Invalid;
 use aurora_scheduler::NotReady;
 use aurora_storage::{Reply, ReplyCode};
 use aurora_thrift::api::{

@@ -4,13 +4,13 @@ use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin, authorize, overlap};
 use aurora_access::{AccessError, Requirement};
 use aurora_base::clock;
-use aurora_domain::update::consequences::vanished_data;
-use aurora_domain::update::interrupts_service;
-use aurora_domain::validate::Invalid;
 use aurora_engine::command::{
     Command, DeployFailure, JobAction, JobCommand, UndoCommand, UpdateRequest,
 };
 use aurora_model::{JobKey, UNSECURE};
+use aurora_policy::update::consequences::vanished_data;
+use aurora_policy::update::interrupts_service;
+use aurora_policy::validate::Invalid;
 use aurora_storage::{
     JobKind, JobRecord, JobState, JobVersion, Reply, ReplyCode, ReplyResult, Tables, UndoneJob,
 };

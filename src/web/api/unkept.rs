@@ -2,9 +2,9 @@
 
 use crate::inspection::{self, Inspected};
 use aurora_base::terminal::escape_line;
-use aurora_domain::validate::kept_workdir;
 use aurora_engine::view::{can_seed, missed_task};
 use aurora_model::{DataDirectory, DataLink, RuntimeConfig, ScheduledTask, TaskConfig};
+use aurora_policy::validate::kept_workdir;
 use aurora_protocol::inspection::{
     DATABASE_NOTE, FILES_NOTE, Findings, INCOMPLETE_NOTE, Unkept, UnkeptKind,
 };

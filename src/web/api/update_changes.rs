@@ -3,10 +3,10 @@
 use super::respond::Handled;
 use super::respond::{self, Rejection};
 use super::{Api, Origin, validate};
-use aurora_domain::update::{check_metadata, check_settings};
 use aurora_engine::command::Command;
 use aurora_engine::command::{UpdateChange, UpdateCommand, UpdateRequest};
 use aurora_model::{TaskConfig, UpdateKey};
+use aurora_policy::update::{check_metadata, check_settings};
 use aurora_storage::{JobState, Reply, ReplyResult};
 use aurora_thrift::api::*;
 use aurora_thrift::convert;

@@ -1,6 +1,6 @@
 //! Validates jobs and converts them from the wire format to the stored one.
 
-use aurora_domain::validate::{
+use aurora_policy::validate::{
     Invalid, ResourceKind, Rules, check_key_length, check_owner, kept_workdir, reject,
 };
 use aurora_thrift::api::{JobConfiguration, Resource, TaskConfig};

@@ -130,7 +130,7 @@ pub(crate) fn files_with(directory: &Path, text: &str) -> Vec<PathBuf> {
 
 /// The paths of all routes, with their parameters filled in.
 fn routes(task: &str) -> Vec<String> {
-    let source = include_str!("../../../src/web/http/routes.rs");
+    let source = include_str!("../../../src/web/routes/routes.rs");
     let paths = source
         .split('"')
         .filter(|it| it.starts_with('/') && !it.contains(char::is_whitespace));

@@ -5,13 +5,13 @@ use crate::agents;
 use crate::clients::INSTANCES;
 use crate::process::unwrap;
 use aurora_base::clock::Timestamp;
-use aurora_domain::cron::{Schedule, Zone};
-use aurora_domain::update::can_transition;
 use aurora_model::{
     CronOutcome, CronRun, CronTrigger, JobKey, MISSED_COUNT_MAX, ScheduleStatus, UpdateKey,
     UpdateStatus, UpdateStrategy,
 };
 use aurora_paxos::Position;
+use aurora_policy::cron::{Schedule, Zone};
+use aurora_policy::update::can_transition;
 use aurora_storage::stored::{Record, decode};
 use aurora_storage::{DataState, Op, Tables, UpdateOp};
 use std::collections::{BTreeMap, BTreeSet};

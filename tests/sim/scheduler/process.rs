@@ -2,9 +2,9 @@
 
 use aurora_base::backoff::Backoff;
 use aurora_base::rng::Rng;
-use aurora_domain::flapping::Flapping;
 use aurora_engine::{Engine, EngineOptions};
 use aurora_paxos::{Ballot, Position};
+use aurora_policy::flapping::Flapping;
 use aurora_sim::checker::ledger::EntryId;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

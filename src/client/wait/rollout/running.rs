@@ -9,7 +9,7 @@ use crate::names;
 use crate::session::{Session, instance_of, wire_instances};
 use crate::task::{ended_ids, expected, has_exited, id_of};
 use crate::transport::scheduler::Retry;
-use aurora_domain::update::LOSSES_TOLERATED;
+use aurora_policy::update::LOSSES_TOLERATED;
 use aurora_thrift::api::{JobProblemKind, ScheduleStatus, ScheduledTask};
 use aurora_thrift::service::{Request, RestartShards};
 use std::collections::{BTreeMap, BTreeSet};

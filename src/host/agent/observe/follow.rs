@@ -1,7 +1,7 @@
 //! Follows a log as it grows and is rotated, without missing or repeating a line.
 
 use super::sandbox::open_file;
-use aurora_html::ansi;
+use aurora_assets::ansi;
 use aurora_tasklog::{Segment, open_rotated, rotated_name};
 use std::io;
 use std::path::Path;

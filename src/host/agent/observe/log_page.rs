@@ -5,7 +5,7 @@ use super::pages::{badge, link, result};
 use super::sandbox::open_file;
 use super::target::Target;
 use super::tasks::{Process, Run, RunState, TaskView};
-use aurora_html::ansi::{self, Style};
+use aurora_assets::ansi::{self, Style};
 use aurora_protocol::observer::{ObserverReply, PageContent};
 use maud::{Markup, html};
 use serde_json::json;

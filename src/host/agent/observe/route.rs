@@ -204,7 +204,7 @@ fn download(task: &TaskView, path: &str, name: &str) -> Option<Response> {
     };
     let mut response = Response::empty(200)
         .with("content-type", "application/octet-stream")
-        .with("content-disposition", aurora_html::attachment(name));
+        .with("content-disposition", aurora_assets::attachment(name));
     response.body = body;
     Some(response)
 }

@@ -5,9 +5,9 @@ use crate::command::DataCommand;
 use crate::commands::{check_not_updating, restart_shards};
 use crate::jobs::per_host::is_per_host;
 use crate::step::{Outgoing, Step};
-use aurora_domain::placement::AgentHost;
-use aurora_domain::update::InjectedBug;
 use aurora_model::{AgentId, DataClaim, InstanceId, JobKey, ScheduleStatus};
+use aurora_policy::placement::AgentHost;
+use aurora_policy::update::InjectedBug;
 use aurora_storage::{DataPin, DataState, Reply, Tables};
 use std::collections::BTreeSet;
 

@@ -9,11 +9,11 @@ use crate::commands::check_not_updating;
 use crate::jobs::per_host::Connections;
 use crate::step::Step;
 use crate::tasks::temporary::{connected, first_suitable};
-use aurora_domain::placement::AgentHost;
 use aurora_model::{
     DataClaim, Incoming, IncomingStep, InstanceId, JobKey, ScheduledTask, SiblingInstance,
     TaskConfig,
 };
+use aurora_policy::placement::AgentHost;
 use aurora_storage::{DataPin, DataState, Reply, Tables};
 use std::sync::Arc;
 

@@ -28,7 +28,7 @@ pub(crate) use placement::{
 pub(crate) use reports::{agent_up, handle_report};
 
 use crate::step::Step;
-use aurora_domain::update::InjectedBug;
+use aurora_policy::update::InjectedBug;
 use aurora_storage::{DataPin, DataState, EarlierState, JobRecord, Op, Tables};
 use std::sync::Arc;
 

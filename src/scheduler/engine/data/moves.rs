@@ -4,11 +4,11 @@ use super::commands::{move_to, moved, plan_move};
 use super::{pinned_among, store};
 use crate::step::{Reason, Step};
 use crate::tasks::temporary::launch;
-use aurora_domain::placement::AgentHost;
-use aurora_domain::temporary::move_config;
 use aurora_model::{
     AgentId, Backup, Capability, Incoming, IncomingStep, InstanceId, JobKey, ScheduleStatus,
 };
+use aurora_policy::placement::AgentHost;
+use aurora_policy::temporary::move_config;
 use aurora_storage::{DataPin, DataState, Reply, Tables};
 use std::sync::Arc;
 

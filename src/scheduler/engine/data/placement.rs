@@ -7,14 +7,14 @@ use crate::placement::pending::Group;
 use crate::placement::room::{Claimant, Obstacle};
 use crate::step::Step;
 use aurora_base::clock::Now;
-use aurora_domain::placement::{
-    AgentHost, Demand, HostIndex, Limits, PendingReason, Rejection, evaluate,
-};
-use aurora_domain::temporary::parent;
-use aurora_domain::update::InjectedBug;
 use aurora_model::{
     AgentId, Capability, DataClaim, InstanceId, ScheduleStatus, ScheduledTask, TaskConfig, TaskId,
 };
+use aurora_policy::placement::{
+    AgentHost, Demand, HostIndex, Limits, PendingReason, Rejection, evaluate,
+};
+use aurora_policy::temporary::parent;
+use aurora_policy::update::InjectedBug;
 use aurora_storage::{DataPin, DataState, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

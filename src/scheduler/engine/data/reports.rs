@@ -5,11 +5,11 @@ use super::{pinned_host, store};
 use crate::step::{Outgoing, Step};
 use crate::{Effect, Engine};
 use aurora_base::clock::Now;
-use aurora_domain::placement::AgentHost;
-use aurora_domain::update::InjectedBug;
 use aurora_model::{
     AgentId, Capability, InstanceKey, RuntimeConfig, ScheduledTask, TaskId, TaskReport, TaskState,
 };
+use aurora_policy::placement::AgentHost;
+use aurora_policy::update::InjectedBug;
 use aurora_protocol::data::{DataOrder, DataReport};
 use aurora_protocol::driver::DriverCommand;
 use aurora_storage::{DataPin, DataState};

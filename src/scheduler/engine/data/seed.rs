@@ -4,8 +4,8 @@
 //! placed as if it were pinned to the host of that task.
 
 use crate::Engine;
-use aurora_domain::placement::{AgentHost, Demand, mismatch};
 use aurora_model::{Cause, DataLink, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_policy::placement::{AgentHost, Demand, mismatch};
 use aurora_storage::{DataPin, DataState, Tables};
 use std::sync::Arc;
 

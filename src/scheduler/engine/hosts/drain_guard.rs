@@ -11,12 +11,12 @@ use crate::tasks::temporary::{build_hosts, connected};
 use crate::view::Forecast;
 use crate::{Engine, timeouts};
 use aurora_base::clock::Timestamp;
-use aurora_domain::maintenance::remaining_ms;
-use aurora_domain::placement::AgentHost;
 use aurora_model::{
     Capability, Cause, JobKey, MaintenanceMode, ScheduleStatus, ScheduledTask, TaskConfig,
     Temporary,
 };
+use aurora_policy::maintenance::remaining_ms;
+use aurora_policy::placement::AgentHost;
 use aurora_protocol::usage::STABLE_RUN;
 use aurora_storage::{Op, Reply, Tables, UpdateOp};
 use imbl::OrdMap;

@@ -17,12 +17,12 @@ use crate::{Engine, StepContext, timeouts};
 use aurora_base::clock::Now;
 use aurora_base::rng::Rng;
 use aurora_base::stats::clean_name;
-use aurora_domain::maintenance::{awaits_replacement, is_paced, may_drain, remaining_ms};
-use aurora_domain::sla::Permit;
 use aurora_model::{
     Cause, HostAttributes, JobKey, MaintenanceMode, MaintenanceRequest, ScheduleStatus,
     ScheduledTask, SlaPolicy, TaskId,
 };
+use aurora_policy::maintenance::{awaits_replacement, is_paced, may_drain, remaining_ms};
+use aurora_policy::sla::Permit;
 use aurora_storage::{Op, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -6,10 +6,10 @@
 
 use super::maintenance::remove_request;
 use crate::step::{Reason, Step};
-use aurora_domain::placement::{AgentHost, HostIndex};
 use aurora_model::{
     AgentId, Cause, HostAttributes, MaintenanceMode, MaintenanceRequest, ScheduleStatus,
 };
+use aurora_policy::placement::{AgentHost, HostIndex};
 use aurora_storage::{Op, Tables};
 use foldhash::HashMap;
 use std::sync::Arc;

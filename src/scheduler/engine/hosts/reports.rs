@@ -17,11 +17,11 @@ use crate::step::{Outgoing, Reason, Step, StepResult};
 use crate::tasks::readiness::ReadinessUpdate;
 use crate::timers::Timer;
 use aurora_base::clock::Now;
-use aurora_domain::placement::{AgentHost, missing_user_reason};
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, AgentState, Cause, HostAttributes, Resources,
     ScheduleStatus, ScheduledTask, TaskId, TaskReport, TaskState,
 };
+use aurora_policy::placement::{AgentHost, missing_user_reason};
 use aurora_protocol::driver::{AgentOffer, KnownTask, KnownWork};
 use aurora_storage::{AgentLoad, Op, Tables};
 use std::collections::BTreeSet;

@@ -5,8 +5,8 @@
 
 use crate::data;
 use crate::step::{Reason, Step};
-use aurora_domain::placement::{AgentHost, HostIndex};
 use aurora_model::{AgentId, Cause, ScheduleStatus};
+use aurora_policy::placement::{AgentHost, HostIndex};
 use aurora_storage::Op;
 use aurora_storage::keys::KeyOwner;
 

@@ -11,11 +11,11 @@ use crate::placement::limit_counts::count_limits;
 use crate::placement::revocable::Revocable;
 use crate::step::{Reason, Step};
 use aurora_base::clock::Now;
-use aurora_domain::lifecycle;
-use aurora_domain::placement::{AgentHost, Demand, evaluate};
 use aurora_model::{
     AgentId, Cause, JobKey, Resources, ScheduleStatus, ScheduledTask, TaskId, TaskReport, TaskState,
 };
+use aurora_policy::lifecycle;
+use aurora_policy::placement::{AgentHost, Demand, evaluate};
 use aurora_storage::{Op, Tables};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,8 +4,8 @@ use super::builds::{config_to_keep_built, is_build, started};
 use crate::step::{Reason, Step};
 use crate::{Engine, timeouts};
 use aurora_base::clock::Now;
-use aurora_domain::temporary::{BUILD_HOST_GRACE, has_same_build};
 use aurora_model::{Cause, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_policy::temporary::{BUILD_HOST_GRACE, has_same_build};
 use aurora_storage::Tables;
 
 /// Records that a client waits for the tasks under `key`.

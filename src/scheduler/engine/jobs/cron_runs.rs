@@ -4,12 +4,12 @@ use crate::TaskChange;
 use crate::commands::{check_not_updating, check_quota, check_size};
 use crate::step::{Outgoing, Reason, Step};
 use aurora_base::clock::Timestamp;
-use aurora_domain::cron::{
-    CATCH_UP_KEY, Missed, Schedule, Verdict, Zone, catch_up_window, collide,
-};
 use aurora_model::{
     Backup, Cause, CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, InstanceId,
     JobConfiguration, JobKey, ScheduleStatus, ScheduledTask, TaskId,
+};
+use aurora_policy::cron::{
+    CATCH_UP_KEY, Missed, Schedule, Verdict, Zone, catch_up_window, collide,
 };
 use aurora_storage::Op;
 use aurora_storage::{Reply, ReplyCode};

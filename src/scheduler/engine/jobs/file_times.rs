@@ -4,8 +4,8 @@
 //! content changes, even back to an earlier one.
 
 use crate::step::Step;
-use aurora_domain::update::is_same_config;
 use aurora_model::{Bundle, RuntimeConfig, ScheduleStatus, TaskConfig};
+use aurora_policy::update::is_same_config;
 use std::path::Path;
 use std::sync::Arc;
 

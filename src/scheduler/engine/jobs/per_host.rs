@@ -8,12 +8,12 @@
 use crate::step::{Reason, Step};
 use crate::{Engine, TaskChange, timeouts};
 use aurora_base::clock::{Instant, Now};
-use aurora_domain::placement::{AgentHost, satisfies};
-use aurora_domain::update::{Diff, RECONNECT_GRACE, diff};
 use aurora_model::{
     AgentId, AgentState, Cause, HostAttributes, InstanceId, InstanceRange, JobKey, MaintenanceMode,
     ScheduleStatus, ScheduledTask, TaskConfig, UpdateStatus,
 };
+use aurora_policy::placement::{AgentHost, satisfies};
+use aurora_policy::update::{Diff, RECONNECT_GRACE, diff};
 use aurora_storage::{DataPin, JobState, Reply, Tables};
 use imbl::OrdMap;
 use std::collections::BTreeSet;

@@ -13,11 +13,11 @@ use crate::timers::Timer;
 use crate::updates::is_switching;
 use crate::{Engine, timeouts};
 use aurora_base::clock::{Instant, Now};
-use aurora_domain::placement::{
+use aurora_model::{InstanceKey, NamedPorts, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_policy::placement::{
     AgentHost, Demand, HostIndex, Limits, NearestFit, Scan, Search, VetoKind, assign_ports,
     evaluate,
 };
-use aurora_model::{InstanceKey, NamedPorts, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_storage::Tables;
 use std::sync::Arc;
 use std::time::Duration;

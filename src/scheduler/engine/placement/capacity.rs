@@ -1,9 +1,9 @@
 //! Host capacity and task resource usage, computed from the tables.
 
 use crate::options::EngineOptions;
-use aurora_domain::placement::AgentHost;
-pub(crate) use aurora_domain::placement::needs;
 use aurora_model::{Resources, TaskConfig};
+use aurora_policy::placement::AgentHost;
+pub(crate) use aurora_policy::placement::needs;
 use aurora_storage::Tables;
 
 /// Returns the host's resources that are not assigned to any task.

@@ -1,8 +1,8 @@
 //! Running counts for `limit` constraints, so that an attempt does not visit all tasks of its job.
 
 use crate::TaskChange;
-use aurora_domain::placement::Limits;
 use aurora_model::{HostAttributes, JobKey, ScheduledTask, TaskConfig};
+use aurora_policy::placement::Limits;
 use aurora_storage::{Op, Tables};
 use foldhash::HashMap;
 

@@ -2,8 +2,8 @@
 
 use super::limit_counts::LimitCounts;
 use aurora_base::clock::Instant;
-use aurora_domain::placement::{Limits, NearestFit};
 use aurora_model::{JobKey, ScheduledTask, TaskConfig, TaskId};
+use aurora_policy::placement::{Limits, NearestFit};
 use aurora_storage::Tables;
 use foldhash::HashMap;
 use std::collections::{BTreeMap, BTreeSet};

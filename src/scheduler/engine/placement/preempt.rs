@@ -13,9 +13,9 @@ use crate::step::{Reason, Step};
 use crate::timers::Timer;
 use crate::{Engine, EngineOptions, timeouts};
 use aurora_base::clock::{Instant, Now};
-use aurora_domain::placement::{AgentHost, Demand, Limits, evaluate, mismatch};
-use aurora_domain::preemption::{Index, Preemptor, VictimFilter, choose};
 use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskConfig, TaskId};
+use aurora_policy::placement::{AgentHost, Demand, Limits, evaluate, mismatch};
+use aurora_policy::preemption::{Index, Preemptor, VictimFilter, choose};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 

@@ -10,8 +10,8 @@
 
 use super::capacity::{free, is_revocable, needs};
 use crate::options::{EngineOptions, RevocableRules};
-use aurora_domain::placement::AgentHost;
 use aurora_model::{AgentId, Resources, TaskConfig};
+use aurora_policy::placement::AgentHost;
 use aurora_storage::Tables;
 use imbl::OrdMap;
 

@@ -5,8 +5,8 @@ use crate::Engine;
 use crate::options::EngineOptions;
 use crate::term::LeaderState;
 use aurora_base::clock::Now;
-use aurora_domain::placement::AgentHost;
 use aurora_model::{AgentId, Resources, TaskConfig};
+use aurora_policy::placement::AgentHost;
 use aurora_storage::Tables;
 
 /// The kind of task that asks for a host.

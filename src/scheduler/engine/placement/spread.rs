@@ -2,10 +2,10 @@
 
 use super::room::Room;
 use crate::timeouts;
-use aurora_domain::placement::{AgentHost, satisfies};
 use aurora_model::{
     AgentId, AgentState, Cause, JobKey, MaintenanceMode, ScheduleStatus, ScheduledTask,
 };
+use aurora_policy::placement::{AgentHost, satisfies};
 use aurora_storage::Tables;
 use foldhash::HashMap;
 use std::cell::OnceCell;

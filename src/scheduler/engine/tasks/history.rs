@@ -5,9 +5,9 @@
 
 use crate::{Engine, timeouts};
 use aurora_base::clock::{Now, Timestamp};
-use aurora_domain::age::{JUMP_TOLERANCE, is_ahead};
 use aurora_model::history::{Outcome, eviction_order};
 use aurora_model::{JobKey, ScheduleStatus, ScheduledTask, TaskId};
+use aurora_policy::age::{JUMP_TOLERANCE, is_ahead};
 use aurora_storage::{CachedReply, Op, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -4,11 +4,11 @@ use super::readiness::Readiness;
 use crate::timers::Timer;
 use crate::{Engine, timeouts};
 use aurora_base::clock::{Now, Timestamp};
-use aurora_domain::update::{InjectedBug, resumed};
 use aurora_model::{
     AgentId, Cause, ExposedPort, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig,
     UpdateAction, UpdateStatus,
 };
+use aurora_policy::update::{InjectedBug, resumed};
 use aurora_protocol::routes::{Backend, BlockedPort, KeptPort, Peer, Route, RouteTable};
 use aurora_storage::Tables;
 use std::cmp::Reverse;

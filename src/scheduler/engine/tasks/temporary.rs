@@ -12,12 +12,12 @@ use crate::placement::attempts::free_ports;
 use crate::step::{Reason, Step};
 use crate::{Engine, timeouts};
 use aurora_base::clock::Now;
-use aurora_domain::placement::{AgentHost, Demand, mismatch};
-use aurora_domain::temporary::{EXECUTOR, build_config, incoming_config, run_config};
 use aurora_model::{
     AgentState, Cause, InstanceId, JobConfiguration, Resources, ScheduledTask, TaskConfig,
     TaskKind, Temporary,
 };
+use aurora_policy::placement::{AgentHost, Demand, mismatch};
+use aurora_policy::temporary::{EXECUTOR, build_config, incoming_config, run_config};
 use aurora_storage::{JobState, Reply, ReplyCode, Tables};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -6,12 +6,12 @@ use super::world::{World, config, create, key, kill, seeds};
 use crate::command::AdminCommand;
 use crate::command::Command;
 use aurora_base::rng::Rng;
-use aurora_domain::placement::OfferOrder;
 use aurora_model::{
     AgentId, Attribute, Constraint, ConstraintKind, HostAttributes, MaintenanceMode, MilliCpus,
     PortRange, Ports, Resources, ScheduleStatus as S, ScheduledTask, SlaPolicy, TaskConfig,
     TaskState,
 };
+use aurora_policy::placement::OfferOrder;
 use aurora_storage::Op;
 use aurora_storage::stored::{Record, decode, encode};
 use aurora_testkit::agents;

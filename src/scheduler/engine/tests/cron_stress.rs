@@ -7,11 +7,11 @@ use super::world::{World, key, seeds};
 use crate::command::Command;
 use aurora_base::clock::Timestamp;
 use aurora_base::rng::Rng;
-use aurora_domain::cron::{ON_TIME, Schedule, Zone};
 use aurora_model::{
     AgentId, CronCollisionPolicy as Policy, CronOutcome, CronRun, CronTrigger, JobKey,
     MISSED_COUNT_MAX, MilliCpus, TaskId, TaskState,
 };
+use aurora_policy::cron::{ON_TIME, Schedule, Zone};
 use aurora_storage::stored::{Record, decode};
 use aurora_storage::{Op, Tables};
 use std::collections::BTreeMap;

@@ -2,10 +2,10 @@
 
 use super::world::{World, config, create, key, kill};
 use crate::EngineOptions;
-use aurora_domain::placement::OfferOrder;
 use aurora_model::{
     AgentId, Attribute, Constraint, ConstraintKind, MilliCpus, ScheduleStatus as S, TaskConfig,
 };
+use aurora_policy::placement::OfferOrder;
 use aurora_protocol::driver::DriverCommand;
 use std::collections::BTreeSet;
 

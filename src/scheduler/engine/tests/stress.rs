@@ -4,12 +4,12 @@ use super::world::{World, config, create, key, kill, seeds, total};
 use crate::EngineOptions;
 use crate::command::AdminCommand;
 use crate::command::Command;
-use aurora_domain::lifecycle::{Outcome, TransitionContext, decide};
-use aurora_domain::quota::Consumption;
 use aurora_model::{
     AgentId, MilliCpus, Resources, ScheduleStatus as S, ScheduledTask, SlaPolicy, TaskConfig,
     TaskId, TaskState,
 };
+use aurora_policy::lifecycle::{Outcome, TransitionContext, decide};
+use aurora_policy::quota::Consumption;
 use aurora_storage::Tables;
 use aurora_storage::{Reply, ReplyCode};
 use std::collections::{BTreeMap, BTreeSet};

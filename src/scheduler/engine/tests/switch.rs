@@ -6,12 +6,12 @@ use super::readiness::exposed;
 use super::updates::{change, start};
 use super::world::{World, key};
 use crate::command::{JobAction, UpdateChange};
-use aurora_domain::update::RECONNECT_GRACE;
 use aurora_model::{
     AgentId, Capability, MilliCpus, RequestExample, ScheduleStatus as T, ScheduledTask, StopMode,
     Symptom, TaskConfig, TaskState, TaskTraffic, Traffic, UpdateFailureCause, UpdateKey,
     UpdateSettings, UpdateStatus as S,
 };
+use aurora_policy::update::RECONNECT_GRACE;
 use aurora_protocol::driver::DriverEvent;
 use aurora_protocol::routes::RouteTable;
 use aurora_protocol::usage::HostMemory;

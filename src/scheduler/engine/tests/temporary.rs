@@ -5,10 +5,10 @@ use super::world::{World, config, create, key, kill, total};
 use crate::command::{
     Command, DataCommand, JobAction, JobCommand, SubmitError, TemporaryCommand, TemporaryKind,
 };
-use aurora_domain::update::RECONNECT_GRACE;
 use aurora_model::{
     AgentId, Build, Capability, DataDirectory, ScheduleStatus as S, TaskConfig, TaskState,
 };
+use aurora_policy::update::RECONNECT_GRACE;
 use aurora_storage::{JobVersion, Reply, ReplyCode};
 use std::collections::BTreeSet;
 use std::sync::Arc;

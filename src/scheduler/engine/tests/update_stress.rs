@@ -4,11 +4,11 @@ use super::overlap::check_secondary_tasks;
 use super::updates::{change, pulse, settings, start, version};
 use super::world::{World, create, key, seeds};
 use crate::command::UpdateChange;
-use aurora_domain::update::can_transition;
 use aurora_model::{
     AgentId, ScheduleStatus as T, TaskId, TaskState, UpdateAction, UpdateKey, UpdateStatus as S,
     UpdateStrategy,
 };
+use aurora_policy::update::can_transition;
 use aurora_storage::UpdateRecord;
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -4,11 +4,11 @@ use super::world::{World, config, create, key, kill};
 use crate::command::Command;
 use crate::command::{SlaDecision, SlaReply};
 use crate::command::{UpdateChange, UpdateCommand, UpdateRequest};
-use aurora_domain::sla::SlaRules;
 use aurora_model::{
     InstanceRange, JobUpdate, MilliCpus, PulseStatus, ScheduleStatus as T, SlaPolicy, TaskConfig,
     TaskState, UpdateAction as A, UpdateKey, UpdateSettings, UpdateStatus as S, UpdateStrategy,
 };
+use aurora_policy::sla::SlaRules;
 use aurora_storage::{Reply, ReplyCode};
 use aurora_storage::{ReplyResult, UpdateRecord};
 use std::sync::Arc;

@@ -4,11 +4,11 @@ use super::Pulses;
 use super::processes::Restarting;
 use crate::TaskChange;
 use aurora_base::clock::{Instant, Now};
-use aurora_domain::update::{Direction, UpdateHistory, Updater};
 use aurora_model::{
     AgentId, InstanceId, JobKey, RequestExample, ScheduleStatus, ScheduledTask, TaskId,
     TaskTraffic, UpdateKey, UpdateStatus, Visit,
 };
+use aurora_policy::update::{Direction, UpdateHistory, Updater};
 use aurora_storage::{Tables, UpdateOp, UpdateRecord};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -5,8 +5,8 @@ use super::{add_event, next_event, set_status, set_status_after};
 use crate::jobs::builds::{Builds, started};
 use crate::tasks::temporary::build_hosts;
 use aurora_base::clock::Now;
-use aurora_domain::temporary::has_same_build;
 use aurora_model::{ScheduleStatus, TaskConfig, UpdateFailure, UpdateFailureCause, UpdateStatus};
+use aurora_policy::temporary::has_same_build;
 use aurora_storage::{Tables, UpdateRecord};
 
 /// Whether the hosts must have the build of `new` before the update continues.

@@ -3,8 +3,8 @@
 use super::super::step::Step;
 use super::{lacks_pulse, pulse_timeout, set_status};
 use crate::command::UpdateChange;
-use aurora_domain::update::{awaiting, can_transition, paused, resumed};
 use aurora_model::{PulseStatus, UpdateKey, UpdateStatus};
+use aurora_policy::update::{awaiting, can_transition, paused, resumed};
 use aurora_storage::Reply;
 use aurora_storage::ReplyResult;
 

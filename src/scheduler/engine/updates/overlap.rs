@@ -14,11 +14,11 @@
 use super::super::commands::check_quota;
 use super::super::step::{Reason, Step};
 use super::view::UpdatedJob;
-use aurora_domain::quota::Consumption;
-use aurora_domain::update::{Availability, InjectedBug, JobView, overlap_conflict};
 use aurora_model::{
     Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateStatus,
 };
+use aurora_policy::quota::Consumption;
+use aurora_policy::update::{Availability, InjectedBug, JobView, overlap_conflict};
 use aurora_storage::{Op, Tables, UpdateRecord};
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,11 +7,11 @@ use super::super::Engine;
 use super::set_status_after;
 use super::view::UpdatedJob;
 use aurora_base::clock::Now;
-use aurora_domain::placement::AgentHost;
-use aurora_domain::update::JobView;
 use aurora_model::{
     Capability, ExposedPort, ScheduledTask, UpdateFailure, UpdateFailureCause, UpdateStatus,
 };
+use aurora_policy::placement::AgentHost;
+use aurora_policy::update::JobView;
 use aurora_storage::UpdateRecord;
 use std::time::Duration;
 

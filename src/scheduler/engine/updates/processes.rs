@@ -5,9 +5,9 @@
 use super::super::Engine;
 use super::ActiveUpdates;
 use aurora_base::clock::{Instant, Now};
-use aurora_domain::update::resumed;
 use aurora_model::job_data::{JobData, Process, Task};
 use aurora_model::{AgentId, ScheduleStatus, ScheduledTask, TaskId, UpdateAction, UpdateStatus};
+use aurora_policy::update::resumed;
 use aurora_protocol::usage::{LOOP_FAILURES, ProcessFailure, STABLE_RUN};
 use aurora_storage::{Tables, UpdateRecord};
 

@@ -1,8 +1,8 @@
 //! Describes what a watch has seen. The text is stored with the update, so it names no path of a visitor.
 
-use aurora_domain::requests::describe_failures;
-use aurora_domain::update::Evidence;
 use aurora_model::{RuntimeConfig, Visit};
+use aurora_policy::requests::describe_failures;
+use aurora_policy::update::Evidence;
 
 /// Returns the figures of a version that has failed requests.
 pub(super) fn failed(evidence: &Evidence) -> String {

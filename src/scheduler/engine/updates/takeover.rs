@@ -6,8 +6,8 @@
 use super::super::step::Step;
 use super::{next_event, store_event, versions};
 use crate::command::UpdateRequest;
-use aurora_domain::update::{Diff, InjectedBug, is_same_config};
 use aurora_model::{InstanceRange, JobUpdate, UpdateStatus};
+use aurora_policy::update::{Diff, InjectedBug, is_same_config};
 use aurora_storage::{Tables, UpdateRecord};
 use std::collections::BTreeSet;
 use std::sync::Arc;

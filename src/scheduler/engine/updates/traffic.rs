@@ -6,12 +6,12 @@ use super::super::Engine;
 use super::summary;
 use super::view::UpdatedJob;
 use aurora_base::clock::Now;
-use aurora_domain::update::{
-    Evidence, InjectedBug, JobView, RECONNECT_GRACE, TurnOutcome, Verdict,
-};
 use aurora_model::{
     AgentId, RequestExample, ScheduleStatus, ScheduledTask, TaskReport, TaskTraffic, Traffic,
     UpdateFailure, UpdateFailureCause, Visit,
+};
+use aurora_policy::update::{
+    Evidence, InjectedBug, JobView, RECONNECT_GRACE, TurnOutcome, Verdict,
 };
 use aurora_storage::UpdateRecord;
 use std::time::Duration;

@@ -10,13 +10,13 @@ use crate::command::SlaRequest;
 use crate::placement::reservations::fits_in_place;
 use crate::step::Reason;
 use aurora_base::clock::Now;
-use aurora_domain::sla::{Permit, may_kill};
-use aurora_domain::update::{
-    Direction, InstanceAction, NextStep, Turn, TurnOutcome, awaiting, failed,
-};
 use aurora_model::{
     AgentId, Cause, InstanceId, InstanceKey, InstanceUpdateEvent, JobKey, ScheduleStatus,
     ScheduledTask, SlaPolicy, UpdateAction, UpdateStatus,
+};
+use aurora_policy::sla::{Permit, may_kill};
+use aurora_policy::update::{
+    Direction, InstanceAction, NextStep, Turn, TurnOutcome, awaiting, failed,
 };
 use aurora_storage::{Op, UpdateOp, UpdateRecord};
 use std::collections::BTreeSet;

@@ -6,13 +6,13 @@ use crate::jobs::per_host::Vacancies;
 use crate::view::Forecast;
 use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::format;
-use aurora_domain::lifecycle::is_presumed_lost;
-use aurora_domain::placement::PendingReason;
-use aurora_domain::update::{Availability, InjectedBug, JobView, TurnOutcome, overlap_conflict};
 use aurora_model::{
     AgentId, InstanceId, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateFailure,
     UpdateFailureCause as Cause,
 };
+use aurora_policy::lifecycle::is_presumed_lost;
+use aurora_policy::placement::PendingReason;
+use aurora_policy::update::{Availability, InjectedBug, JobView, TurnOutcome, overlap_conflict};
 use aurora_storage::UpdateRecord;
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;

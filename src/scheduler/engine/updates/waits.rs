@@ -3,7 +3,7 @@
 use super::super::Engine;
 use super::turn::{has_event, instance_event};
 use aurora_base::clock::Now;
-use aurora_domain::placement::PendingReason;
+use aurora_policy::placement::PendingReason;
 use aurora_storage::{Op, UpdateOp};
 
 use crate::timeouts;

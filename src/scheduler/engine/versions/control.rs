@@ -8,11 +8,11 @@ use crate::commands::{check_kept_workdir, check_quota, check_size, kill_temporar
 use crate::jobs::{cron_runs, expose, per_host, secrets};
 use crate::step::{Reason, Step};
 use crate::updates;
-use aurora_domain::update::is_same_config;
 use aurora_model::{
     Cause, CronJob, CronOutcome, InstanceId, InstanceRange, JobConfiguration, JobKey,
     ScheduleStatus, TaskConfig, UpdateKey, UpdateSettings, UpdateStrategy,
 };
+use aurora_policy::update::is_same_config;
 use aurora_storage::{
     JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyCode, ReplyResult, Tables, VersionOp,
     VersionOutcome,

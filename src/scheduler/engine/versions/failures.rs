@@ -5,8 +5,8 @@ use crate::Engine;
 use crate::step::Step;
 use crate::updates::processes::failed_process;
 use aurora_base::clock::Now;
-use aurora_domain::update::is_same_config;
 use aurora_model::{JobKey, ScheduleStatus, ScheduledTask, TaskId};
+use aurora_policy::update::is_same_config;
 use aurora_protocol::usage::{
     FAILURE_WINDOW, FailingVersions, LOOP_FAILURES, ProcessFailure, STABLE_RUN, stable_uptime,
 };

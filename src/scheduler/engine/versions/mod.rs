@@ -18,8 +18,8 @@ pub(super) use undo::undo;
 
 use super::step::Step;
 use crate::command::{Command, UpdateCommand};
-use aurora_domain::update::is_same_config;
 use aurora_model::{JobConfiguration, JobKey, ScheduleStatus, UpdateKey, UpdateStatus};
+use aurora_policy::update::is_same_config;
 use aurora_storage::{
     EarlierState, JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyResult, VersionOp,
     VersionOutcome,

@@ -5,8 +5,8 @@ use crate::command::{UpdateChange, UpdateCommand};
 use crate::jobs::{cron_runs, file_times};
 use crate::step::{Reason, Step};
 use crate::updates;
-use aurora_domain::update::InjectedBug;
 use aurora_model::Cause;
+use aurora_policy::update::InjectedBug;
 use aurora_storage::secrets::SecretId;
 use aurora_storage::{
     EarlierState, JobKind, JobRecord, JobState, JobVersion, Reply, VersionOp, VersionOutcome,

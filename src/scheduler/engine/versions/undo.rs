@@ -4,8 +4,8 @@ use super::{control, failures, progress, restore};
 use crate::command::{DeployFailure, UndoCommand};
 use crate::commands;
 use crate::step::Step;
-use aurora_domain::update::InjectedBug;
 use aurora_model::{InstanceRange, JobKey, UpdateStatus};
+use aurora_policy::update::InjectedBug;
 use aurora_storage::{
     DeployedChange, EarlierState, JobKind, JobRecord, Reply, ReplyResult, Tables, UndoneJob,
 };

@@ -2,8 +2,8 @@
 
 use super::AgentView;
 use aurora_base::format;
-use aurora_domain::placement::{PendingReason, ResourceKind};
 use aurora_model::{MaintenanceMode, MilliCpus, Resources};
+use aurora_policy::placement::{PendingReason, ResourceKind};
 
 /// The largest total and the largest free amount of each resource that a task can request on any one host.
 #[derive(Clone, Copy, Debug, Default)]

@@ -10,8 +10,8 @@ use crate::view::{AgentView, PendingGroup, View};
 use aurora_base::clock::Now;
 use aurora_base::format::shorten;
 use aurora_base::terminal;
-use aurora_domain::placement::{AgentHost, NearestFit, PendingReason, missing_user_reason};
 use aurora_model::{ScheduleStatus, TaskConfig};
+use aurora_policy::placement::{AgentHost, NearestFit, PendingReason, missing_user_reason};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -5,12 +5,12 @@ use super::build::nearest_reasons;
 use super::forecast::Forecast;
 use crate::placement::capacity::is_revocable;
 use crate::placement::fixed_ports;
-use aurora_domain::placement::{AgentHost, Demand, Limits, NearestFit, PendingReason, Rejection};
-use aurora_domain::placement::{evaluate, missing_user_reason};
-use aurora_domain::preemption::VictimFilter;
 use aurora_model::{
     AgentId, ConstraintKind, MaintenanceMode, Resources, ScheduledTask, TaskConfig,
 };
+use aurora_policy::placement::{AgentHost, Demand, Limits, NearestFit, PendingReason, Rejection};
+use aurora_policy::placement::{evaluate, missing_user_reason};
+use aurora_policy::preemption::VictimFilter;
 use aurora_storage::DataPin;
 use std::collections::{BTreeMap, BTreeSet};
 

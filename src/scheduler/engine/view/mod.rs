@@ -18,11 +18,11 @@ pub use fit::Remedy;
 pub use forecast::Forecast;
 
 use aurora_base::clock::Instant;
-use aurora_domain::placement::{PendingReason, Rejection};
 use aurora_model::{
     AgentId, AgentProfile, AgentSession, Attribute, JobKey, MaintenanceMode, Ports, RequestExample,
     Resources, ScheduledTask, TaskConfig, TaskId, UpdateKey,
 };
+use aurora_policy::placement::{PendingReason, Rejection};
 use aurora_protocol::routes::{BlockedPort, ContactReport};
 use std::collections::BTreeMap;
 use std::fmt;

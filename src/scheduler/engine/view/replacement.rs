@@ -4,10 +4,10 @@ use super::build::nearest_reasons;
 use super::forecast::Forecast;
 use crate::placement::capacity::needs;
 use crate::placement::fixed_ports;
-use aurora_domain::placement::{
+use aurora_model::{AgentState, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_policy::placement::{
     AgentHost, Demand, Limits, NearestFit, PendingReason, Rejection, evaluate, missing_user_reason,
 };
-use aurora_model::{AgentState, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
 use std::sync::Arc;
 
 impl Forecast {

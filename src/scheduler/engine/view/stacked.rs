@@ -3,8 +3,8 @@
 use super::forecast::Forecast;
 use crate::jobs::builds::Builds;
 use crate::placement::fixed_ports;
-use aurora_domain::placement::{Demand, evaluate};
 use aurora_model::{AgentState, Container, MaintenanceMode, ScheduledTask, TaskConfig};
+use aurora_policy::placement::{Demand, evaluate};
 
 /// Bounds the work for a job that its constraints bind to one host of a large cluster.
 const HOSTS_MAX: usize = 100;

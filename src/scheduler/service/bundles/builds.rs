@@ -5,9 +5,9 @@
 use super::link::Link;
 use crate::{Handle, timeouts};
 use aurora_base::clock;
-use aurora_domain::temporary::BUILD_HOST_GRACE;
 use aurora_model::{AgentId, Capability, TaskId};
 use aurora_net::rt;
+use aurora_policy::temporary::BUILD_HOST_GRACE;
 use aurora_protocol::builds::{
     BuildAction, BuildCall, BuildQuery, BuildRequest, Location, StepState,
 };

@@ -3,9 +3,9 @@
 use super::history::Requests;
 use crate::timeouts;
 use aurora_base::clock::{Instant, Now, Timestamp};
-use aurora_domain::requests::RequestLog;
-use aurora_domain::update::is_same_config;
 use aurora_model::{JobKey, Outcomes, PortTraffic, RequestExample, Traffic};
+use aurora_policy::requests::RequestLog;
+use aurora_policy::update::is_same_config;
 use aurora_storage::Tables;
 use std::collections::BTreeMap;
 

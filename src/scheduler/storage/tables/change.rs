@@ -378,7 +378,7 @@ impl Tables {
         };
         if task.status.is_assigned() {
             load.tasks.remove(&task.id);
-            let (resources, executors) = aurora_domain::temporary::reservation(&task.config);
+            let (resources, executors) = aurora_policy::temporary::reservation(&task.config);
             load.used = load.used.minus(resources);
             load.executors -= executors;
             if resources.cpus.0 != 0 {

@@ -38,12 +38,12 @@ use super::updates::Updates;
 use super::versions::JobRecord;
 use arcstr::ArcStr;
 use aurora_base::clock::Timestamp;
-use aurora_domain::quota::Consumption;
-use aurora_domain::temporary;
 use aurora_model::{
     AgentId, CronJob, HostAttributes, InstanceId, JobKey, MaintenanceRequest, ProblemKey, Quota,
     Resources, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, TaskKind,
 };
+use aurora_policy::quota::Consumption;
+use aurora_policy::temporary;
 use imbl::{OrdMap, OrdSet};
 use std::ops::Bound;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 use super::{JobRecord, JobVersion, VersionOutcome};
 use crate::{Tables, UpdateRecord};
 use aurora_base::clock::Timestamp;
-use aurora_domain::update::is_same_config;
 use aurora_model::{JobConfiguration, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_policy::update::is_same_config;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

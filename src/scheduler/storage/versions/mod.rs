@@ -7,10 +7,10 @@ pub use deploys::{DeployedChange, EarlierState, PendingChange, UndoneJob};
 
 use aurora_base::clock::Timestamp;
 use aurora_base::{tagged_enum, tagged_struct};
-use aurora_domain::update::is_same_config;
 use aurora_model::{
     CronJob, InstanceRange, JobConfiguration, JobKey, UpdateSettings, UpdateStatus,
 };
+use aurora_policy::update::is_same_config;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -5,9 +5,9 @@ use super::respond::Handled;
 use super::respond::{self, Rejection};
 use super::{Api, Origin};
 use aurora_base::stats;
-use aurora_domain::quota;
 use aurora_engine::command::{AdminCommand, Command};
 use aurora_model::{MaintenanceMode, SlaPolicy, TaskId};
+use aurora_policy::quota;
 use aurora_storage::Tables;
 use aurora_thrift::api::{
     DrainHostsResult, EndMaintenanceResult, HostStatus, Hosts, MaintenanceStatusResult, Resource,

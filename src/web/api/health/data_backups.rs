@@ -3,8 +3,8 @@
 use super::{Facts, Finding};
 use crate::timeouts;
 use aurora_base::clock::Timestamp;
-use aurora_domain::cron::{Schedule, Zone};
 use aurora_model::{Backup, BackupFault, BackupRecord, CronJob, CronOutcome, JobKey, ProblemKind};
+use aurora_policy::cron::{Schedule, Zone};
 use aurora_storage::secrets::{SecretId, StoredSecret};
 use aurora_storage::{ClusterBackup, DataPin, JobState, Tables};
 use std::collections::BTreeMap;

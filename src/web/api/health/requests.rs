@@ -4,8 +4,8 @@ use super::state::{CauseKind, JobCause, JobHealth, JobStates};
 use super::{Facts, Finding};
 use crate::timeouts;
 use aurora_base::format;
-use aurora_domain::requests::{Failing, describe_failures};
 use aurora_model::{JobCondition, ProblemKind, Subject};
+use aurora_policy::requests::{Failing, describe_failures};
 use aurora_scheduler::usage::{Usage, UsageStore};
 use aurora_storage::{JobRecord, JobState, Tables, VersionOutcome};
 

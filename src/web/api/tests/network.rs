@@ -42,7 +42,7 @@ fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
         config
             .rules
             .container_types
-            .insert(aurora_domain::validate::ContainerType::Docker);
+            .insert(aurora_policy::validate::ContainerType::Docker);
         let api = Api::new(
             Handle::scripted(tables, View::default(), |_, _| unreachable!()),
             config,

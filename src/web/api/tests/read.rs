@@ -1,7 +1,7 @@
 //! Tests of task, job, quota and tier reads.
 
 use super::*;
-use aurora_domain::placement::{PendingReason, ResourceKind};
+use aurora_policy::placement::{PendingReason, ResourceKind};
 
 #[test]
 fn every_task_query_filter_applies() {

@@ -10,8 +10,8 @@ mod checker;
 mod cluster;
 mod traffic;
 
-use aurora_domain::update::InjectedBug;
 use aurora_model::{UpdateKey, UpdateStatus};
+use aurora_policy::update::InjectedBug;
 use checker::Violation;
 use cluster::{Cluster, Mode, Release};
 use std::collections::BTreeSet;

@@ -9,9 +9,9 @@ mod client;
 mod cluster;
 
 use crate::clients::key;
-use aurora_domain::update::InjectedBug;
 use aurora_engine::command::{Command, JobAction, JobCommand, UndoCommand};
 use aurora_model::{JobKey, MilliCpus, UpdateStatus};
+use aurora_policy::update::InjectedBug;
 use aurora_storage::{JobKind, JobState, ReplyCode, ReplyResult, Tables, VersionOutcome};
 use client::{Client, Turn};
 use cluster::Cluster;

@@ -2,12 +2,12 @@
 
 use super::*;
 use aurora_base::rng::Rng;
-use aurora_domain::validate::IsolationPolicy;
 use aurora_engine::{Engine, EngineOptions};
 use aurora_model::{
     Capability, DataDirectory, ExecutorConfig, ExposedPort, InstanceRange, MilliCpus, Resources,
     SecretRef, TaskConfig,
 };
+use aurora_policy::validate::IsolationPolicy;
 use aurora_protocol::driver::DriverEvent;
 use aurora_storage::{DataPin, DataState, JobState};
 

@@ -7,7 +7,6 @@ mod shares;
 
 use super::*;
 use aurora_base::clock::{Instant, Now};
-use aurora_domain::placement::PendingReason;
 use aurora_engine::view::{AgentView, PendingGroup};
 use aurora_model::JobCondition as C;
 use aurora_model::ProblemKind as K;
@@ -17,6 +16,7 @@ use aurora_model::{
     HostAttributes, JobKey, JobUpdate, MaintenanceMode, NotifyUrl, TaskId, UpdateEvent,
     UpdateFailure, UpdateFailureCause, UpdateKey,
 };
+use aurora_policy::placement::PendingReason;
 use aurora_protocol::usage::{ProcessFailure, TaskFiles, TaskSample, UsageReport};
 use aurora_scheduler::usage::UsageStore;
 use aurora_storage::{AlertStatus, JobVersion, Op, UpdateOp, VersionOp, VersionOutcome};
