@@ -24,6 +24,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const QUEUE: usize = 4096;
 /// Maximum line length; longer lines are truncated.
 const LINE_BYTES: usize = 16 << 10;
+/// COMPAT: the crates that had another name until 0.8.0, with that name. Runbooks pass it to `/logconfig`.
+const FORMER_NAMES: [(&str, &str); 2] = [
+    ("aurora_middleware", "aurora_site"),
+    ("aurora_routes", "aurora_http"),
+];
 
 struct Line {
     level: Level,
@@ -39,17 +44,20 @@ struct Logger {
 
 static LOGGER: OnceLock<Logger> = OnceLock::new();
 
-impl Logger {
-    fn level_of(&self, target: &str) -> LevelFilter {
-        let levels = self.levels.read();
-        // The longest prefix wins; the root (the empty prefix) always matches.
-        let matching = levels
-            .iter()
-            .filter(|(prefix, _)| target.starts_with(prefix.as_str()));
-        matching
-            .max_by_key(|(prefix, _)| prefix.len())
-            .map_or(LevelFilter::Off, |(_, l)| *l)
-    }
+/// Returns the level of the longest prefix that matches `target`. The root, which is the empty prefix, always matches.
+fn level_of(levels: &[(String, LevelFilter)], target: &str) -> LevelFilter {
+    let former_target = FORMER_NAMES
+        .iter()
+        .find_map(|(name, former)| Some(format!("{former}{}", target.strip_prefix(name)?)));
+    let matching = levels.iter().filter(|(prefix, _)| {
+        target.starts_with(prefix)
+            || former_target
+                .as_ref()
+                .is_some_and(|it| it.starts_with(prefix))
+    });
+    matching
+        .max_by_key(|(prefix, _)| prefix.len())
+        .map_or(LevelFilter::Off, |(_, level)| *level)
 }
 
 impl Log for Logger {
@@ -58,7 +66,7 @@ impl Log for Logger {
         // Their debug output includes request URLs, which may be secrets.
         let shows_urls =
             level > Level::Info && ["ureq", "rustls"].iter().any(|it| target.starts_with(it));
-        !shows_urls && level <= self.level_of(target)
+        !shows_urls && level <= level_of(&self.levels.read(), target)
     }
 
     fn log(&self, record: &Record<'_>) {
@@ -299,6 +307,22 @@ mod tests {
             "a\\x0d\\x85b\\x2028c\\x202ed"
         );
         assert_eq!(one_line("part", true), "part (message incomplete)");
+    }
+
+    #[test]
+    fn level_applies_under_the_former_name_of_a_crate() {
+        let levels = [
+            (String::new(), LevelFilter::Info),
+            ("aurora_http::forward".to_owned(), LevelFilter::Debug),
+            ("aurora_middleware".to_owned(), LevelFilter::Warn),
+        ];
+        for (target, level) in [
+            ("aurora_routes::forward::relay", LevelFilter::Debug),
+            ("aurora_routes::operate", LevelFilter::Info),
+            ("aurora_middleware::access", LevelFilter::Warn),
+        ] {
+            assert_eq!(level_of(&levels, target), level, "{target}");
+        }
     }
 
     #[test]
