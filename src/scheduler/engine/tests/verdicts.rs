@@ -3,9 +3,9 @@
 use super::guarded_updates::guarded;
 use super::per_host::join;
 use super::readiness::exposed;
-use super::updates::{start, version, with_job};
+use super::updates::{change, start, version, with_job};
 use super::world::{World, key};
-use crate::command::{Command, JobAction, JobCommand};
+use crate::command::{Command, JobAction, JobCommand, UpdateChange};
 use aurora_model::{AgentId, Capability, MilliCpus, TaskConfig, UpdateStatus, Visit};
 use aurora_protocol::driver::{DriverCommand, DriverEvent};
 use aurora_protocol::usage::FailingVersions;
@@ -54,19 +54,25 @@ fn version_that_has_recovered_is_not_marked() {
 }
 
 #[test]
-fn version_loses_its_mark_when_it_is_chosen_by_number() {
+fn marked_version_is_reverted_to_only_by_its_number() {
     let mut world = with_job(1);
     deploy(&mut world, 1);
     report_failing(&mut world, Some(2));
     deploy(&mut world, 2);
-    report_failing(&mut world, None);
-    assert!(is_marked(&world, 2));
     assert_eq!(world.submit(&revert(None)).code, ReplyCode::InvalidRequest);
+    assert_eq!(world.submit(&revert(Some(2))).code, ReplyCode::Ok);
+}
 
-    let update = world.started(&revert(Some(2)));
-    assert_eq!(world.conclude(&update).0, UpdateStatus::RolledForward);
-    let record = world.tables().job_record(&key("j")).unwrap();
-    assert!(!record.current().has_failed_requests);
+#[test]
+fn version_loses_its_mark_when_a_rollback_returns_to_it() {
+    let mut world = with_job(1);
+    deploy(&mut world, 1);
+    report_failing(&mut world, Some(2));
+    let update = world.started(&start(version("j", 2), 1, guarded(1)));
+    assert!(is_marked(&world, 2));
+    world.submit(&change(&update, UpdateChange::Rollback));
+    assert_eq!(world.conclude(&update).0, UpdateStatus::RolledBack);
+    assert!(!is_marked(&world, 2));
 }
 
 #[test]
