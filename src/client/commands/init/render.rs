@@ -17,7 +17,7 @@ const WATCH: &str =
 const RESTART_IF_HUNG: &str = r#"# With threads, Gunicorn never times out a request. This restarts it once all threads have hung for a minute.
 ping = """python3 -c "import socket; s = socket.create_connection(('localhost', $PORT)); s.shutdown(1); s.recv(1)" """
 responds = HealthCheckConfig(health_checker=HealthCheckerConfig(shell=ShellHealthChecker(shell_command=ping)),
-                             timeout_secs=10, max_consecutive_failures=2)
+                             initial_interval_secs=120, timeout_secs=10, max_consecutive_failures=2)
 
 "#;
 
