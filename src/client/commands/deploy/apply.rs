@@ -124,11 +124,14 @@ impl<'a> Rollout<'a> {
             return Ok(());
         }
         let mut watch = Duration::ZERO;
-        for (step, started) in self.steps.iter().zip(&self.started) {
+        // A worker's step includes the stop of its old task, which can take longer than the watch.
+        let all_running_since = session.ctx.time().now();
+        for step in self.steps.iter() {
             let (Some(_), Ok(settings)) = (&step.started_update, &step.job.update) else {
                 continue;
             };
-            if step.action != Action::Update || step.changes_data() {
+            let is_update = matches!(step.action, Action::Update | Action::AwaitUpdate(_));
+            if !is_update || step.changes_data() {
                 continue;
             }
             if settings.switch == Some(true) {
@@ -141,7 +144,7 @@ impl<'a> Rollout<'a> {
                 continue;
             }
             self.notice.set("Interrupted. All jobs are deployed.");
-            restarts::await_crash(session, &step.key, *started + watch)?;
+            restarts::await_crash(session, &step.key, all_running_since + watch)?;
         }
         Ok(())
     }
