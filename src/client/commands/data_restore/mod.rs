@@ -86,11 +86,8 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
         failures.extend(apply(session, &scope, planned, args, &notice));
     }
     let stopped = scope.stopped();
-    // The data may only fit the version in the file, as after an upgrade of a database. A migration that runs without
-    // the rest of its deploy can break the services.
-    let has_batch_job = stopped.iter().any(|it| !it.is_service && !it.is_cron);
-    let needs_deploy = failures.is_empty() && (args.file.is_some() || has_batch_job);
-    if !args.list && !stopped.is_empty() && needs_deploy {
+    if !args.list && !stopped.is_empty() && args.file.is_some() && failures.is_empty() {
+        // The data may only fit the version in the file, as after an upgrade of a database.
         session
             .ctx
             .print("Some jobs are still stopped. Deploy the job file to start them.");
