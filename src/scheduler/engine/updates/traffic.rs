@@ -7,8 +7,8 @@ use super::summary;
 use super::view::UpdatedJob;
 use aurora_base::clock::Now;
 use aurora_model::{
-    AgentId, RequestExample, ScheduleStatus, ScheduledTask, TaskReport, TaskTraffic, Traffic,
-    UpdateFailure, UpdateFailureCause, Visit,
+    AgentId, RequestExample, ScheduleStatus, ScheduledTask, Symptom, TaskReport, TaskTraffic,
+    Traffic, UpdateFailure, UpdateFailureCause, Visit,
 };
 use aurora_policy::update::{
     Evidence, InjectedBug, JobView, RECONNECT_GRACE, TurnOutcome, Verdict,
@@ -284,7 +284,10 @@ impl UpdatedJob<'_> {
         }
         let mut list = Vec::new();
         for example in self.reports().examples {
-            example.clone().add_to(&mut list);
+            // COMPAT: a host of 0.8.0 also reports requests that are no reason for a rollback.
+            if !matches!(example.symptom, Symptom::Miss | Symptom::Redirect) {
+                example.clone().add_to(&mut list);
+            }
         }
         Some(list)
     }
