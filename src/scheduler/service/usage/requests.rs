@@ -7,7 +7,11 @@ use aurora_model::{JobKey, Outcomes, PortTraffic, RequestExample, Traffic};
 use aurora_policy::requests::RequestLog;
 use aurora_policy::update::is_same_config;
 use aurora_storage::Tables;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+
+/// The number of failing requests that are counted for one job. More than are shown, so that a new one can catch up.
+const EXAMPLES_MAX: usize = 32;
 
 /// The requests to one job.
 #[derive(Clone, Debug, Default)]
@@ -16,24 +20,25 @@ pub struct JobRequests {
     pub totals: BTreeMap<u16, Traffic>,
     /// Those that have reached a task. Other problems explain why there was none.
     pub log: RequestLog,
-    /// The version that was current at the latest request to it. The next three fields are about that.
+    /// The version that was current at the latest request to it. The next two fields are about that.
     version: u32,
     traffic: Traffic,
-    /// The requests that have failed most often.
-    examples: Vec<RequestExample>,
-    /// When each of those has failed last.
-    last_failures: Vec<(RequestExample, Instant)>,
+    /// The requests that have failed, each with the time of its last failure, and ordered by that time.
+    examples: Vec<(RequestExample, Instant)>,
 }
 
 impl JobRequests {
     /// Returns the requests to a version that have failed most often, and within the last hour.
     pub fn examples(&self, now: Instant, version: u32) -> Vec<RequestExample> {
-        let is_recent = |example: &&RequestExample| {
-            let mut all = self.last_failures.iter();
-            all.any(|(it, at)| it.is_like(example) && now.since(*at) < timeouts::HISTORY_SPAN)
-        };
-        let examples = self.examples.iter().filter(|_| self.version == version);
-        examples.filter(is_recent).cloned().collect()
+        let mut recent = Vec::new();
+        for (example, failed_at) in &self.examples {
+            if self.version == version && now.since(*failed_at) < timeouts::HISTORY_SPAN {
+                recent.push(example.clone());
+            }
+        }
+        recent.sort_by_key(|example| Reverse(example.count));
+        recent.truncate(RequestExample::LIST_MAX);
+        recent
     }
 
     /// Whether a version has given more responses with a status below 300 than with a 4xx status.
@@ -43,19 +48,24 @@ impl JobRequests {
     }
 
     fn add_to_current(&mut self, now: Instant, version: u32, count: &PortTraffic) {
-        self.examples = self.examples(now, version);
         if self.version != version {
             self.version = version;
             self.traffic = Traffic::default();
+            self.examples.clear();
         }
         self.traffic += count.traffic;
+        self.examples
+            .retain(|(_, failed_at)| now.since(*failed_at) < timeouts::HISTORY_SPAN);
         for example in &count.examples {
-            self.last_failures.retain(|(it, _)| !it.is_like(example));
-            self.last_failures.push((example.clone(), now));
-            example.clone().add_to(&mut self.examples);
+            let mut example = example.clone();
+            if let Some(at) = self.examples.iter().position(|it| it.0.is_like(&example)) {
+                let (earlier, _) = self.examples.remove(at);
+                example.count = example.count.saturating_add(earlier.count);
+            } else if self.examples.len() == EXAMPLES_MAX {
+                self.examples.remove(0);
+            }
+            self.examples.push((example, now));
         }
-        self.last_failures
-            .retain(|(last, _)| self.examples.iter().any(|it| it.is_like(last)));
     }
 
     /// Returns the version that is failing, if the failures began with a deploy.
@@ -119,4 +129,44 @@ pub(super) fn record(
         log.record(now.mono, version, outcomes, current);
     }
     sums
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_model::RequestEnd;
+
+    fn report(requests: &mut JobRequests, failures: &[(&str, u64)]) {
+        let example = |(request, count): &(&str, u64)| RequestExample {
+            count: *count,
+            ..RequestExample::new(request.as_bytes(), RequestEnd::Response(500))
+        };
+        let count = PortTraffic {
+            port: 80,
+            task: None,
+            traffic: Traffic::default(),
+            examples: failures.iter().map(example).collect(),
+        };
+        requests.add_to_current(Instant::ZERO, 1, &count);
+    }
+
+    #[test]
+    fn new_outage_overtakes_old_failures_despite_a_scanner() {
+        let mut requests = JobRequests::default();
+        let old = ["GET /a", "GET /b", "GET /c", "GET /d"].map(|request| (request, 100));
+        report(&mut requests, &old);
+        for number in 0..10 {
+            let scan = format!("GET /scan/{number}");
+            report(&mut requests, &[("GET /cart", 20), (&scan, 1)]);
+        }
+        let shown = requests.examples(Instant::ZERO, 1);
+        assert_eq!((&*shown[0].request, shown[0].count), ("GET /cart", 200));
+        assert_eq!(shown.len(), RequestExample::LIST_MAX);
+        assert_eq!(requests.examples(Instant::ZERO, 2), []);
+
+        for number in 0..100 {
+            report(&mut requests, &[(&format!("GET /{number}"), 1)]);
+        }
+        assert_eq!(requests.examples.len(), EXAMPLES_MAX);
+    }
 }
