@@ -674,6 +674,7 @@ impl Connection {
     fn relay_to_client(&mut self, upstream: &mut Upstream, context: &mut Context<'_>) -> bool {
         for _ in 0..READS_PER_TURN {
             if !self.client.flush() {
+                upstream.wait.note_slow_client();
                 return false;
             }
             let Some(bytes) = upstream.socket.read(context.buffer) else {

@@ -17,6 +17,8 @@ pub(crate) struct Wait {
     has_left_early: bool,
     /// While the body of a successful response is incomplete: how long its request has waited.
     open_body: Option<Duration>,
+    /// Whether the client has read that body more slowly than the backend has sent it.
+    has_slow_client: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +37,7 @@ impl Wait {
             since: now,
             has_left_early: false,
             open_body: None,
+            has_slow_client: false,
         }
     }
 
@@ -124,6 +127,7 @@ impl Wait {
         }
         if http.status < 400 && http.is_in_response_body() && !http.is_stream {
             self.open_body = Some(waited);
+            self.has_slow_client = false;
         } else {
             context.classify(backend, http, RequestEnd::Response(http.status), waited);
         }
@@ -141,14 +145,22 @@ impl Wait {
         }
     }
 
-    /// Counts a response in whose body the backend has closed the connection.
+    /// Handles a client whose buffers are full.
+    pub(crate) fn note_slow_client(&mut self) {
+        self.has_slow_client = true;
+    }
+
+    /// Counts a response in whose body the backend has closed the connection. Servers do that to a client that stops
+    /// reading, such as a paused video player, so it is no failure if the client was slow.
     pub(crate) fn note_end_of_data(
         &mut self,
         backend: &Backend,
         http: &Tracker,
         context: &mut Context<'_>,
     ) {
-        if let Some(waited) = self.open_body.take() {
+        if let Some(waited) = self.open_body.take()
+            && !self.has_slow_client
+        {
             let truncated = Traffic {
                 truncated: 1,
                 ..Traffic::default()

@@ -76,3 +76,45 @@ fn response_succeeds_only_with_its_whole_body() {
         ]
     );
 }
+
+#[test]
+fn response_that_a_server_gives_up_for_a_slow_client_has_not_failed() {
+    let server = Server::new();
+    let backend = Backend {
+        task: Some(TaskId::new("task")),
+        ..server.backend()
+    };
+    let forwarder = Fixture::new(true, &[backend]);
+    let request = "GET / HTTP/1.1\r\nConnection: close\r\n\r\n";
+    let client = forwarder.connect();
+    send(&client, request);
+    let mut task = server.accept();
+    expect(&task, request);
+    send(
+        &task,
+        "HTTP/1.1 200 OK\r\nContent-Length: 9000000000\r\n\r\n",
+    );
+    let write_timeout = Duration::from_secs(1);
+    task.set_write_timeout(Some(write_timeout)).unwrap();
+    while task.write_all(&[0; 1 << 16]).is_ok() {}
+    drop(task);
+    std::io::copy(&mut &client, &mut std::io::sink()).unwrap();
+
+    // The report with this failure follows any count of the first response.
+    let client = forwarder.connect();
+    send(&client, request);
+    let task = server.accept();
+    expect(&task, request);
+    pass(
+        &task,
+        &client,
+        "HTTP/1.0 500 X\r\nContent-Length: 0\r\n\r\n",
+    );
+    let mut total = Traffic::default();
+    while total.outcomes().errors == 0 {
+        if let Message::Requests(count) = forwarder.receive(&mut Vec::new()) {
+            total += count.traffic;
+        }
+    }
+    assert_eq!((total.outcomes().broken, total.truncated), (0, 0));
+}
