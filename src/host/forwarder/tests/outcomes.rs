@@ -98,7 +98,7 @@ fn response_that_a_server_gives_up_for_a_slow_client_has_not_failed() {
     task.set_write_timeout(Some(write_timeout)).unwrap();
     while task.write_all(&[0; 1 << 16]).is_ok() {}
     drop(task);
-    std::io::copy(&mut &client, &mut std::io::sink()).unwrap();
+    io::copy(&mut &client, &mut io::sink()).unwrap();
 
     // The report with this failure follows any count of the first response.
     let client = forwarder.connect();
