@@ -75,6 +75,7 @@ def parse(arguments: list[str]) -> Options:
         options.is_full |= stages.is_long()
         options.stages = list(stages.LONG if stages.is_long() else stages.FULL if options.is_full else stages.QUICK)
     options.stages = list(dict.fromkeys(options.stages))
+    os.environ["AURORA_QUICK"] = "0" if options.is_full else "1"
     return options
 
 

@@ -44,6 +44,10 @@ class Suite(unittest.TestCase):
         with mock.patch.object(suite, "parse", lambda _: suite.Options(["fake"], is_full=True, minutes=0.06)):
             self.assertEqual(self.run_suite("", "exec sleep 60"), (1, "0 passed, 1 failed, 0 skipped"))
 
+    def test_only_the_quick_suite_runs_fewer_seeds(self) -> None:
+        self.assertEqual(self.run_suite("fake", 'test "$AURORA_QUICK" = 1')[0], 0)
+        self.assertEqual(self.run_suite("--all fake", 'test "$AURORA_QUICK" = 0')[0], 0)
+
     def test_long_job_shows_its_progress(self) -> None:
         job = Job("fake", "slow", ["sleep", "1"], progress=lambda: "half done")
         with mock.patch("jobs.PROGRESS_SECS", 0), contextlib.redirect_stdout(io.StringIO()) as output:

@@ -723,9 +723,15 @@ const LONG: [Bounds; 2] = [
 
 #[test]
 fn every_state_of_tiny_ensemble_is_safe() {
-    let is_long = std::env::var("AURORA_LONG").is_ok_and(|long| long == "1");
-    let mut all = vec![SMALL];
-    all.extend(LONG.into_iter().filter(|_| is_long));
+    let without_crashes = Bounds {
+        crashes: 0,
+        ..SMALL
+    };
+    let all = aurora_testkit::by_effort(
+        vec![without_crashes],
+        vec![SMALL],
+        vec![SMALL, LONG[0], LONG[1]],
+    );
     for bounds in all {
         let started = aurora_base::clock::now();
         let searched = search(bounds);

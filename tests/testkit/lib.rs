@@ -3,10 +3,12 @@
 #![expect(clippy::unwrap_used, reason = "test code")]
 
 pub mod agents;
+mod effort;
 mod skip;
 pub mod sshd;
 pub mod tasks;
 
+pub use effort::by_effort;
 pub use skip::{require_program, require_root, skip};
 use std::path::Path;
 pub use tempfile::TempDir;

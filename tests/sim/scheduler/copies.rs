@@ -313,7 +313,8 @@ fn data_has_one_owner_and_never_goes_back() {
             .run()
             .unwrap_or_else(|it| panic!("seed {seed}: {it:?}"))
     };
-    assert!((0..SEEDS).map(run).sum::<u64>() > 3 * SEEDS);
+    let seeds = aurora_testkit::by_effort(8, SEEDS, SEEDS);
+    assert!((0..seeds).map(run).sum::<u64>() > 3 * seeds);
 }
 
 #[test]

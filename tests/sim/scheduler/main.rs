@@ -7,8 +7,8 @@
 //! failed deploys.
 //!
 //! `AURORA_SEED=n cargo test -p aurora-sim-scheduler --test sim_scheduler replay` reruns one seed. By default the test
-//! runs until 200 leaders have been lost, or 10,000 with `AURORA_LONG=1`, starting at the seed `AURORA_FIRST_SEED` if
-//! it is set.
+//! runs until 200 leaders have been lost, fewer in the quick suite, or 10,000 with `AURORA_LONG=1`. It starts at the
+//! seed `AURORA_FIRST_SEED` if that is set.
 #![expect(clippy::unwrap_used, reason = "tests may panic on the first failure")]
 
 mod agents;
@@ -21,6 +21,7 @@ mod process;
 mod simulation;
 mod undo;
 
+use aurora_testkit::by_effort;
 use simulation::{Outcome, Simulation};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
@@ -38,13 +39,9 @@ fn run(seed: u64) -> Outcome {
     })
 }
 
-fn is_long() -> bool {
-    std::env::var("AURORA_LONG").is_ok_and(|long| long == "1")
-}
-
 #[test]
 fn decisions_are_made_exactly_once_across_failovers() {
-    let wanted = if is_long() { 10_000 } else { 200 };
+    let wanted = by_effort(60, 200, 10_000);
     let mut sum = Outcome::default();
     let first = number("AURORA_FIRST_SEED").unwrap_or(1_000);
     let mut seed = first;

@@ -686,6 +686,10 @@ fn corruption_of_any_file_is_detected() {
         }
     }
     let is_long = wanted.is_some();
+    if !is_long {
+        let stride = aurora_testkit::by_effort(7, 1, 1);
+        cases = cases.into_iter().step_by(stride).collect();
+    }
     let range = wanted.unwrap_or(0..usize::MAX);
     let is_everything = range.start == 0 && range.end >= cases.len();
     let cases = &cases[range.start.min(cases.len())..range.end.min(cases.len())];

@@ -245,7 +245,7 @@ impl Cluster {
 #[test]
 fn random_histories_respect_capacity_and_constraints() {
     let (mut checked, mut waiting, mut ended, mut preempted) = (0, 0, 0, 0);
-    for seed in seeds(60, 2_000) {
+    for seed in seeds(8, 60, 2_000) {
         let mut cluster = Cluster::new(seed);
         for _ in 0..800 {
             cluster.step();

@@ -229,10 +229,12 @@ fn simulate(seed: u64, losses: usize) -> (u64, u64, u64) {
 #[test]
 fn each_instant_is_handled_once_across_many_failovers() {
     let mut sums = (0, 0, 0);
-    for seed in seeds(6, 200) {
+    let mut count = 0;
+    for seed in seeds(1, 6, 200) {
+        count += 1;
         let (decided, runs, missed) = simulate(seed, 500);
         sums = (sums.0 + decided, sums.1 + runs, sums.2 + missed);
     }
     // Guard against simulations with too few runs or misses.
-    assert!(sums.1 > 600 && sums.2 > 3_000, "{sums:?}");
+    assert!(sums.1 > 100 * count && sums.2 > 500 * count, "{sums:?}");
 }

@@ -323,7 +323,7 @@ fn simulate(seed: u64, events: usize) -> BTreeSet<S> {
 
 #[test]
 fn acknowledged_changes_survive_and_no_task_runs_twice() {
-    let seen: BTreeSet<S> = seeds(40, 3_000)
+    let seen: BTreeSet<S> = seeds(8, 40, 3_000)
         .flat_map(|seed| simulate(seed, 600))
         .collect();
     // Guard against simulations that never reach some state.

@@ -281,7 +281,7 @@ fn storm(seed: u64, faults: FaultProfile, events: usize) -> BTreeSet<S> {
 
 #[test]
 fn unavailability_limit_holds_without_task_faults() {
-    let seen: BTreeSet<S> = seeds(60, 3_000)
+    let seen: BTreeSet<S> = seeds(15, 60, 3_000)
         .flat_map(|seed| storm(seed, FaultProfile::Benign, 500))
         .collect();
     for status in [S::RolledForward, S::RolledBack, S::RollForwardPaused] {
@@ -291,7 +291,7 @@ fn unavailability_limit_holds_without_task_faults() {
 
 #[test]
 fn updates_terminate_despite_faults() {
-    let seen: BTreeSet<S> = seeds(60, 3_000)
+    let seen: BTreeSet<S> = seeds(15, 60, 3_000)
         .flat_map(|seed| storm(seed, FaultProfile::Faulty, 500))
         .collect();
     for status in S::ALL {

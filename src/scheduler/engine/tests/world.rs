@@ -337,15 +337,11 @@ impl World {
     }
 }
 
-/// Returns `few` seeds, or `many` with `AURORA_LONG`, starting at `AURORA_FIRST_SEED` if set.
-pub(super) fn seeds(few: u64, many: u64) -> std::ops::Range<u64> {
-    let variable = |name: &str| std::env::var(name).ok();
-    let first = variable("AURORA_FIRST_SEED").and_then(|text| text.parse().ok());
-    let first = first.unwrap_or(0);
-    match variable("AURORA_LONG").as_deref() {
-        Some("1") => first..first + many,
-        Some(_) | None => first..first + few,
-    }
+/// Returns the seeds of the quick suite, the full suite or the long mode, starting at `AURORA_FIRST_SEED` if set.
+pub(super) fn seeds(quick: u64, full: u64, long: u64) -> std::ops::Range<u64> {
+    let first = std::env::var("AURORA_FIRST_SEED").ok();
+    let first = first.and_then(|text| text.parse().ok()).unwrap_or(0);
+    first..first + aurora_testkit::by_effort(quick, full, long)
 }
 
 fn addressee(order: &DriverCommand) -> &AgentId {

@@ -127,7 +127,7 @@ fn switching_deploys_keep_the_service_available_and_end() {
 
 fn run_seeds(mode: Mode) {
     let first = crate::number("AURORA_FIRST_SEED").unwrap_or(0);
-    let count = if crate::is_long() { 3_000 } else { 60 };
+    let count = aurora_testkit::by_effort(8, 60, 3_000);
     let run = |seed| run(seed, mode).unwrap_or_else(|it| panic!("seed {seed}: {it:?}"));
     let ends: BTreeSet<_> = (first..first + count).flat_map(run).collect();
     let expected = [

@@ -349,7 +349,7 @@ fn run(seed: u64) -> Result<usize, Violation> {
 #[test]
 fn failed_deploy_restores_each_job_or_names_it() {
     let first = crate::number("AURORA_FIRST_SEED").unwrap_or(0);
-    let count = if crate::is_long() { 1_500 } else { 60 };
+    let count = aurora_testkit::by_effort(4, 60, 1_500);
     let run = |seed| run(seed).unwrap_or_else(|it| panic!("seed {seed}: {it:?}"));
     let restored: usize = (first..first + count).map(run).sum();
     assert!(restored as u64 > 3 * count, "{restored}");

@@ -333,11 +333,7 @@ fn check_seed(seed: u64) {
 
 #[test]
 fn applying_agrees_with_the_model_despite_interruptions() {
-    let seeds = if std::env::var_os("AURORA_LONG").is_some() {
-        5_000
-    } else {
-        150
-    };
+    let seeds = aurora_testkit::by_effort(150, 5_000, 5_000);
     (0..seeds).for_each(check_seed);
 }
 

@@ -580,8 +580,7 @@ fn record_above_the_known_level_is_rejected() {
 #[test]
 fn corrupt_payload_with_valid_checksum_never_panics() {
     let mut rng = Rng::from_seed(9);
-    let is_long = std::env::var("AURORA_LONG").as_deref() == Ok("1");
-    let cases = if is_long { 50_000 } else { 5_000 };
+    let cases = aurora_testkit::by_effort(500, 5_000, 50_000);
     for (record, level) in all_versions() {
         let bytes = encode(&record, level);
         let payload = &bytes[frame::HEADER_BYTES..];
