@@ -1,10 +1,11 @@
 """Compiles the workspace once for all stages, and finds what was built.
 
 Usage: python3 tests/runner/build.py [--lint]   builds; --lint adds the benchmarks, and compiles with Clippy
+       python3 tests/runner/build.py --quick    builds only what the quick suite runs
        python3 tests/runner/build.py warnings   prints the warnings of the last build, and fails if there are any
        python3 tests/runner/build.py KIND NAME  prints the path of a `test`, `bin`, `example` or `lib` of the last build
 
-Any other selection of packages or targets would change the enabled features, and compile many crates again.
+Any other selection of packages would change the enabled features, and compile many crates again.
 """
 
 import json
@@ -19,6 +20,8 @@ ROOT = Path(__file__).resolve().parents[2]
 MESSAGES = ROOT / "target/tests/build.json"
 # The long simulations spend far more time in these crates than it takes to optimize them. Debug assertions stay on.
 SIMULATED_CRATES = ["base", "engine", "model", "policy", "storage", "validator"]
+# The test programs that have a stage of their own, outside the quick suite.
+STAGE_TESTS = ("e2e", "mesos")
 
 
 @dataclass
@@ -31,16 +34,36 @@ class Artifact:
     is_unit_test: bool
 
 
-def build(with_lints: bool) -> int:
-    # A separate Clippy run would compile every dependency again. The cap leaves its findings to the lint stage.
-    lints = {"RUSTC_WORKSPACE_WRAPPER": "clippy-driver", "CLIPPY_ARGS": "--cap-lints=warn"} if with_lints else {}
-    targets = ["--all-targets"] if with_lints else ["--bins", "--tests", "--examples"]
-    command = ["cargo", "build", "--workspace", "--locked", "--quiet", "--message-format=json", *targets]
+def integration_tests() -> list[str]:
+    metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=ROOT))
+    targets = (target for package in metadata["packages"] for target in package["targets"])
+    return [it["name"] for it in targets if it["kind"] == ["test"] and it["name"] not in STAGE_TESTS]
+
+
+def cargo_commands(mode: str) -> list[list[str]]:
+    if mode == "--lint":
+        return [["build", "--all-targets"]]
+    if mode == "--quick":
+        # `cargo build` can select unit tests only together with all other tests.
+        tests = [f"--test={name}" for name in integration_tests()]
+        return [["test", "--no-run", "--lib", *tests], ["build", "--bins", "--example=finish-jobfile"]]
+    return [["build", "--bins", "--tests", "--examples"]]
+
+
+def build(mode: str = "") -> int:
+    environment = dict(os.environ)
+    if mode == "--lint":
+        # A separate Clippy run would compile every dependency again. The cap leaves its findings to the lint stage.
+        environment |= {"RUSTC_WORKSPACE_WRAPPER": "clippy-driver", "CLIPPY_ARGS": "--cap-lints=warn"}
+    options = ["--workspace", "--locked", "--quiet", "--message-format=json"]
     if os.environ.get("AURORA_LONG") == "1":
-        command += [f"--config=profile.dev.package.aurora-{name}.opt-level=2" for name in SIMULATED_CRATES]
+        options += [f"--config=profile.dev.package.aurora-{name}.opt-level=2" for name in SIMULATED_CRATES]
     MESSAGES.parent.mkdir(parents=True, exist_ok=True)
+    status = 0
     with MESSAGES.open("w") as output:
-        status = subprocess.call(command, cwd=ROOT, stdout=output, env={**os.environ, **lints})
+        for command in cargo_commands(mode):
+            if status == 0:
+                status = subprocess.call(["cargo", *command, *options], cwd=ROOT, stdout=output, env=environment)
     print(*diagnostics("error"), sep="", end="")
     return status
 
@@ -63,14 +86,17 @@ def diagnostics(level: str) -> list[str]:
 
 
 def artifacts() -> list[Artifact]:
-    found = []
+    found: list[Artifact] = []
     for it in messages("compiler-artifact"):
         kind, name = it["target"]["kind"][0], it["target"]["name"]
         is_unit_test = it["profile"]["test"] and kind in ("lib", "bin")
         if it["package_id"].startswith("path+") and kind != "custom-build":
             directory = Path(it["manifest_path"]).parent
             path = it["executable"] or it["filenames"][0]
-            found.append(Artifact("test" if is_unit_test else kind, name, path, directory, is_unit_test))
+            artifact = Artifact("test" if is_unit_test else kind, name, path, directory, is_unit_test)
+            # Each of several commands reports the artifacts that they share.
+            if artifact not in found:
+                found.append(artifact)
     return found
 
 
@@ -81,8 +107,8 @@ def find(kind: str, name: str) -> Artifact:
 
 if __name__ == "__main__":
     match sys.argv[1:]:
-        case [] | ["--lint"] as options:
-            sys.exit(build(bool(options)))
+        case [] | ["--lint" | "--quick"] as options:
+            sys.exit(build(*options))
         case ["warnings"]:
             sys.exit("".join(diagnostics("warning")) or 0)
         case [kind, name]:

@@ -143,7 +143,7 @@ def unit() -> Iterator[Job]:
 
 def integration() -> Iterator[Job]:
     for program in build.artifacts():
-        if program.kind == "test" and not program.is_unit_test and program.name not in ("e2e", "mesos"):
+        if program.kind == "test" and not program.is_unit_test and program.name not in build.STAGE_TESTS:
             for job in rust_tests("integration", program):
                 job.is_background = program.name.startswith("sim")
                 yield isolated(job, has_fixed_ports=False)

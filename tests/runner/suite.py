@@ -91,8 +91,12 @@ def prepare(options: Options, results: Results, deadline: float) -> bool:
     if os.environ["AURORA_INSTALL"] == "1":
         run([Job("tools", "compilers", [*install, "compilers"])])
         downloads = [Job("tools", "packages and downloads", [*install, "tools", *options.stages], "lines")]
-    lints = ["--lint"] if "lint" in options.stages and stages.has_clippy() else []
-    build = Job("build", "workspace", [*PYTHON, "tests/runner/build.py", *lints], progress=build_progress)
+    mode = []
+    if "lint" in options.stages and stages.has_clippy():
+        mode = ["--lint"]
+    elif set(options.stages) <= set(stages.QUICK):
+        mode = ["--quick"]
+    build = Job("build", "workspace", [*PYTHON, "tests/runner/build.py", *mode], progress=build_progress)
     needs_build = not set(options.stages) <= stages.WITHOUT_BUILD
     builds = [build] if needs_build else []
     if "previous" in options.stages:
