@@ -94,13 +94,13 @@ impl BackupPlan {
         ))
     }
 
-    /// Returns the shell command that makes room for a new log.
+    /// Returns the shell command that moves the current log aside, so that a new log can be created.
     fn move_command(&self, suffix: &str) -> String {
         let path = self.log.display();
         if !self.log.join(LOG_KEYS_DIRECTORY).is_dir() {
             return format!("mv {path} {path}.{suffix}");
         }
-        // The keys must stay, and the directory may be a mount point.
+        // Move only `replica`: the keys must stay in the log directory, which may also be a mount point.
         format!("mkdir -p {path}/set-aside && mv {path}/replica {path}/set-aside/{suffix}")
     }
 

@@ -329,7 +329,8 @@ impl Daemon {
     }
 }
 
-/// Whether this is root without its privileges, as in monit's unit on Debian 13, which also hides directories.
+/// Whether this process runs as root but without root's privileges, as under monit's systemd unit on Debian 13. That
+/// unit also hides directories.
 fn is_confined_root() -> bool {
     geteuid().is_root() && getgroups().and_then(|it| setgroups(&it)).is_err()
 }
@@ -342,7 +343,7 @@ fn as_service<T>(unit: &Unit, user: Uid, work: impl FnOnce() -> T) -> io::Result
     std::env::set_current_dir("/")?;
     let switched = user.as_ref().map_or(Ok(()), |it| switch_to(it, unit));
     let result = switched.map(|()| work());
-    // A failed switch may have changed some of the IDs.
+    // A failed switch of the user may have changed some of the process's user and group IDs.
     let restored = user.map_or(Ok(()), |_| {
         setresuid(uid, uid, uid)?;
         setresgid(gid, gid, gid)?;
@@ -359,8 +360,8 @@ fn as_service<T>(unit: &Unit, user: Uid, work: impl FnOnce() -> T) -> io::Result
 fn switch_to(user: &User, unit: &Unit) -> io::Result<()> {
     let own = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
     setgroups(&[own, unit.groups()].concat())?;
-    // The check runs a shell file that this user may own, so it must not regain root. Only the saved IDs stay root's,
-    // and an exec overwrites them.
+    // The check runs a shell file that this user may own, so the shell must not be able to regain root. Only the saved
+    // IDs stay root's, and an exec overwrites them.
     setresgid(user.gid, user.gid, getegid())?;
     Ok(setresuid(user.uid, user.uid, geteuid())?)
 }

@@ -13,12 +13,12 @@ use std::path::{Path, PathBuf};
 pub(super) enum Provided {
     Existing,
     Generated,
-    /// It is a link to this key of the package.
+    /// The key file is a symlink to this key, which the package generated.
     Linked(PathBuf),
 }
 
-/// Gives the directory for the packaged scheduler's log to the owner of `state`, unless it is in use. The root of a new
-/// disk belongs to root.
+/// Changes the owner of the packaged scheduler's log directory to the owner of `state`, unless the directory is in use.
+/// The top directory of a new disk belongs to root.
 pub(super) fn give_to_scheduler(log: &Path, state: &Path) -> io::Result<()> {
     if !Uid::effective().is_root() || !log.parent().is_some_and(Path::exists) {
         return Ok(());
@@ -36,7 +36,8 @@ pub(super) fn give_to_scheduler(log: &Path, state: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes room for the keys inside `log` if its scheduler could not write next to it. Existing keys stay where they are.
+/// Creates a key directory inside `log` if the scheduler cannot write to the parent of `log`. Existing keys stay where
+/// they are.
 pub(super) fn prepare_directory(log: &Path, is_packaged: bool) -> io::Result<()> {
     let has_keys = [AGENT_KEY, REPLICA_KEY]
         .iter()
@@ -58,7 +59,8 @@ pub(super) fn prepare_directory(log: &Path, is_packaged: bool) -> io::Result<()>
     Ok(())
 }
 
-/// Links the keys that `log` lacks to those in `state`, so that the keys of a join or restore replace the package's.
+/// Symlinks each key that `log` lacks to the same key in `state`, so that the keys from a join or a restore replace the
+/// keys that the package generated.
 pub(super) fn link_all(log: &Path, state: &Path) -> io::Result<()> {
     give_to_scheduler(log, state)?;
     if !log.exists() {

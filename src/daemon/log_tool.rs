@@ -27,10 +27,10 @@ pub(crate) fn agent_key_beside(log: &Path) -> PathBuf {
     keys::file_of_log(log, AGENT_KEY)
 }
 
-/// The packaged scheduler of this host.
+/// The paths of the scheduler that the system package has installed on this host.
 #[derive(Clone, Copy)]
 struct Packaged<'a> {
-    /// Its `-native_log_file_path`.
+    /// The scheduler's `-native_log_file_path`.
     log: &'a Path,
     /// The directory with the keys that the package has generated.
     state: &'a Path,
@@ -42,7 +42,8 @@ impl Packaged<'_> {
         resolve(log) == resolve(self.log)
     }
 
-    /// Whether a new log is meant for it. An operator may initialize the log before setting the flag.
+    /// Whether a new log may be meant for the packaged scheduler. An operator may initialize the log before setting the
+    /// flag.
     fn may_use(self, log: &Path) -> bool {
         let owner = |path: &Path| std::fs::metadata(path).map(|it| it.uid()).ok();
         self.uses(log)
@@ -78,7 +79,7 @@ fn initialize_for(
         packaged.log.to_owned()
     });
     if packaged.uses(&path) {
-        // The initialization reports a directory that it cannot use.
+        // Ignore the error: `run` below reports a directory that it cannot use.
         drop(log_keys::give_to_scheduler(&path, packaged.state));
     }
     let status = run(&args, Some(packaged), out, err);

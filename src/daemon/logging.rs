@@ -24,7 +24,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const QUEUE: usize = 4096;
 /// Maximum line length; longer lines are truncated.
 const LINE_BYTES: usize = 16 << 10;
-/// COMPAT: the crates that had another name until 0.8.0, with that name. Runbooks pass it to `/logconfig`.
+/// COMPAT: the crates that were renamed after 0.8.0, each with its former name. Runbooks pass the former names to
+/// `/logconfig`.
 const FORMER_NAMES: [(&str, &str); 2] = [
     ("aurora_middleware", "aurora_site"),
     ("aurora_routes", "aurora_http"),

@@ -21,10 +21,10 @@ use std::process::{Child, Command, Stdio};
 
 const EXAMPLE: &str = include_str!("../../packaging/examples/hello_world.aurora");
 pub(super) const MARKER: &str = ".aurora-quickstart";
-/// Enables the agent's exceptions for a trial.
+/// The environment variable that puts the agent into quickstart mode.
 pub(super) const DIRECTORY_VARIABLE: &str = "AURORA_QUICKSTART_DIR";
 
-/// The agent adds those of its host.
+/// The limitations of every quickstart cluster. The agent adds the limitations of its host.
 const LIMITS: [&str; 2] = [
     "Every user and task of this host can deploy jobs, with your rights.",
     "Other machines may reach a task that listens on all addresses.",
@@ -449,7 +449,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Plans and `aurora doctor` do not repeat these.
+    /// Prints the limitations of the cluster. Plans and `aurora doctor` do not repeat them.
     fn write_limits(&self, out: &mut dyn Write) -> Result<(), Failure> {
         let of_host = fs::read_to_string(self.path(QUICKSTART_LIMITS))?;
         writeln!(out, "This is a trial, not an installation:\n")?;

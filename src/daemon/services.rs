@@ -15,7 +15,7 @@ pub(super) struct Services {
     pub scheduler: Handle,
     pub log: LogHandle,
     pub access: Arc<Access>,
-    /// Idle on Mesos.
+    /// The driver for Aurora's own agents. Unused on Mesos.
     pub agents: EmbeddedDriver,
     pub backups: Backups,
     pub bundles: Bundles,

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 const LOG: &str = "log";
 const SINCE: &str = "since";
 
-/// The cluster that has written a snapshot. The default stands for all before feature level 8.
+/// Identifies the cluster that wrote a snapshot. All snapshots from before feature level 8 have the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Lineage {
     since: Timestamp,
@@ -27,7 +27,8 @@ impl Lineage {
         }
     }
 
-    /// Returns that of the cluster with this log, which begins now if it has no snapshot.
+    /// Returns the lineage of the cluster with this log ID. The lineage starts `now` if the cluster has no snapshot
+    /// yet.
     pub(super) fn own(log: u128, snapshots: &[Snapshot], now: Timestamp) -> Self {
         let log = format!("{log:032x}");
         let found = snapshots.iter().map(Self::of).find(|it| it.log == log);
@@ -42,13 +43,13 @@ impl Lineage {
         format!(",{LOG}={},{SINCE}={}", self.log, self.since.as_ms())
     }
 
-    /// Whether a snapshot is of this cluster, or of those that it has succeeded.
+    /// Whether a snapshot was written by this cluster, or by an earlier cluster that this one replaced.
     pub(super) fn includes(&self, snapshot: &Snapshot) -> bool {
         snapshot.time() < self.since || Self::of(snapshot).log == self.log
     }
 }
 
-/// Returns the last snapshot of each cluster, except of those that had stopped before the newest one began.
+/// Returns the last snapshot of each cluster, except clusters that stopped before the newest cluster started.
 pub(crate) fn rivals(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
     let of_clusters = snapshots.iter().filter(|it| it.has_tag(CLUSTER_TAG));
     let last_of_each = BTreeMap::from_iter(of_clusters.map(|it| (Lineage::of(it), it)));
@@ -83,7 +84,7 @@ pub(crate) fn describe(snapshot: &Snapshot) -> String {
 mod tests {
     use super::*;
 
-    /// Each snapshot is a second of 1970, with its log and the second of that one's first snapshot.
+    /// Each snapshot is given as its time in seconds, its log ID, and the time of that log's first snapshot.
     fn snapshots(all: &[(u8, &str, i64)]) -> Vec<Snapshot> {
         let snapshot = |(at, log, since): &(u8, &str, i64)| {
             let (log, since) = ((*log).to_owned(), Timestamp(since * 1_000));
@@ -102,7 +103,7 @@ mod tests {
             (&[(1, "", 0), (2, "a", 2), (3, "b", 3), (4, "b", 3)], "4"),
             (&[(1, "a", 1), (2, "b", 2), (3, "a", 1)], "3 2"),
             (&[(1, "", 0), (2, "b", 2), (3, "", 0), (4, "b", 2)], "3 4"),
-            // The snapshots of the first from before the restore have expired.
+            // The first cluster's snapshots from before the restore have expired.
             (&[(2, "b", 2), (9, "a", 1)], "9 2"),
         ] {
             let all = snapshots(all);

@@ -42,7 +42,7 @@ pub(crate) struct Manifest {
     pub files: BTreeMap<PathBuf, SavedFile>,
     /// What could not be read, each with the cause.
     pub omitted: Vec<String>,
-    /// The Debian packages that were installed on purpose.
+    /// The Debian packages that were installed manually, not as dependencies.
     #[serde(default)]
     pub packages: BTreeSet<String>,
 }

@@ -123,7 +123,8 @@ impl Schedule {
         if !is_old && state.record.fault.is_none() && self.revision == Some(revision(tables)) {
             return false;
         }
-        // A backup from the middle of a deploy would bring back a new migration with an old service.
+        // A backup taken during a deploy could restore a migrated database together with the old version of the
+        // service.
         let waited = clock::now().since(*self.waiting_since.get_or_insert(clock::now()));
         let limit = timeouts::BACKUP_DEPLOY_WAIT;
         waited >= limit || !tables.has_running_deploy(now, limit)
@@ -258,7 +259,7 @@ impl Sender {
         let series = format!("series={:016x}", state.series);
         let snapshots = restic.snapshots()?;
         check_owner(&snapshots, &series)?;
-        // Until the upgrade is complete, an older leader may write between this one's snapshots.
+        // Until the upgrade is complete, an older leader may write between this leader's snapshots.
         let mut lineage = Lineage::default();
         if tables.level() >= Backup::LINEAGE_LEVEL {
             lineage = Lineage::own(self.log.cluster_id().unwrap_or_default(), &snapshots, now);
@@ -323,7 +324,7 @@ impl Sender {
     }
 }
 
-/// The backup is saved, so a failure here does not reject new settings.
+/// The backup has already been saved, so a failure of the maintenance does not cause new settings to be rejected.
 fn maintain(
     restic: &Restic,
     standing: impl Fn(&Snapshot) -> Standing,

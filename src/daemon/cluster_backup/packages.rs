@@ -1,13 +1,13 @@
-//! Lists the packages of a host, so that a restore can name those that its successor lacks.
+//! Lists the installed packages of a host, so that a restore can report the packages that the new host lacks.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
 const FORMAT: &str = "--showformat=${db:Status-Status} ${Package} ${Priority} ${Section}\n";
-/// `apt-mark` has the same facts, but first builds apt's cache, which takes seconds without root.
+/// `apt-mark` reads the same file, but first builds apt's cache, which takes seconds without root.
 const EXTENDED_STATES: &str = "/var/lib/apt/extended_states";
-/// The priorities and sections of what comes with a machine, or with its release.
+/// The priorities and sections of the packages that are part of the base system.
 const OF_SYSTEM: [&str; 5] = ["required", "important", "standard", "kernel", "libs"];
 
 /// The output is empty on a host without dpkg.
@@ -40,12 +40,12 @@ fn chosen_in(listing: &str, extended_states: &str) -> BTreeSet<String> {
     names
 }
 
-/// Blocks.
+/// Returns the names of the installed packages. Blocks.
 pub(crate) fn installed() -> BTreeSet<String> {
     installed_in(&query(), &[])
 }
 
-/// Returns those that somebody has asked for. Blocks.
+/// Returns the packages that were installed manually. Blocks.
 pub(super) fn chosen() -> BTreeSet<String> {
     chosen_in(
         &query(),

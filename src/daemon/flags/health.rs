@@ -42,7 +42,8 @@ pub(super) fn options(flags: &Values) -> Result<HealthOptions, Failure> {
         notify_url: url.map(str::to_owned),
         notify_format: format.map_err(|rule| Failure::new(format!("-notify_format {rule}")))?,
         allowed_addresses: allowed.collect::<Result<_, _>>()?,
-        // An interval of 0 stands for that of snapshots. The sum also leaves time for a restart, which begins it anew.
+        // A backup interval of 0 means the snapshot interval. The sum also allows for a restart, which resets the
+        // timer.
         backup_interval: flags
             .time("backup_interval")
             .saturating_add(flags.time("dlog_snapshot_interval")),

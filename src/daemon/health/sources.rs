@@ -192,7 +192,8 @@ fn built_jobs(tables: &Tables) -> Option<BTreeSet<String>> {
     let mut jobs = BTreeSet::new();
     for record in tables.stored_records() {
         let versions = record.versions();
-        // A first deploy that is rolled back removes its service, but the next attempt needs the builds.
+        // A first deploy that is rolled back removes its service, but the next attempt still needs that service's
+        // builds.
         let is_established = record.current().kind() != JobKind::Service
             || versions.iter().any(|it| it.outcome.is_good());
         let uses_store = versions

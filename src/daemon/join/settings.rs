@@ -49,7 +49,8 @@ const PACKAGE_DEPENDENT: &[&str] = &[
     "rotate_task_logs",
 ];
 
-/// Like [`PACKAGE_DEPENDENT`], but omitted if it has the binary's default, so that releases without it can still join.
+/// A flag that is shared like those in [`PACKAGE_DEPENDENT`]. It is omitted if it has the built-in default, so that
+/// releases without the flag can still join.
 const PUBLIC_NETWORKS: &str = "allow_public_networks";
 
 /// Flags that a marker file in `/etc/aurora` relaxes, each with its restrictive value and that file.

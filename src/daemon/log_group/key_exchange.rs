@@ -144,7 +144,7 @@ impl KeyExchange {
 
 /// Replaces a key file atomically, keeping the original as `NAME.replaced`.
 fn replace(file: &Path, key: &SecretKey) -> Result<(), Failure> {
-    // It may be a link to the package's key, which the local agent reads.
+    // The key file may be a symlink to the package's key, which the local agent reads.
     let file = &file.canonicalize().unwrap_or_else(|_| file.to_owned());
     let failed =
         |error: String| Failure::new(format!("cannot replace {}: {error}", file.display()));

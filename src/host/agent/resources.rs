@@ -230,8 +230,8 @@ fn meminfo_kb(info: &str, label: &str) -> Option<i64> {
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Returns the size of the disk that holds the sandboxes, minus the headroom. The free space would not do: the tasks
-/// that ran before a reboot must fit after it. A disk that is almost full stops offers by itself.
+/// Returns the size of the disk that holds the sandboxes, minus the headroom. The free space cannot be used: the tasks
+/// that ran before a reboot must fit after it. A disk that is almost full is excluded from offers separately.
 fn detect_disk_mb(work_dir: &Path) -> i64 {
     let Ok(stat) = statvfs(work_dir) else {
         log::warn!(

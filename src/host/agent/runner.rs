@@ -21,7 +21,7 @@ pub trait TaskRunner: Clone + Send + Sync + 'static {
     /// Accepts a task, unless it is already known.
     fn launch(&self, order: LaunchOrder) -> impl Future<Output = Result<(), LaunchError>> + Send;
 
-    /// Takes the secrets from the repeated order of a known task.
+    /// Takes the secrets from the resent launch order of a known task.
     fn supply_secrets(&self, _order: LaunchOrder) {}
 
     fn kill(&self, task: &TaskId) -> impl Future<Output = Result<(), UnknownTask>> + Send;

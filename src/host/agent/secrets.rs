@@ -13,7 +13,7 @@ use std::io;
 /// Root in a Docker container can replace the executor's socket.
 const RECOVERY_BYTES_MAX: u64 = 32 << 20;
 
-/// The message of a task whose launch a previous agent accepted, if no scheduler resends its secrets.
+/// The failure message for a task that was accepted before the agent restarted, if no scheduler resends its secrets.
 pub(crate) const LOST: &str =
     "The agent restarted before the task started, and does not store secrets.";
 

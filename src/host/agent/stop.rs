@@ -54,13 +54,14 @@ pub(super) async fn after_session(
     kill_all(host, timeout).or(discard).await;
 }
 
-/// The order in which tasks are stopped, so that each can still save its work. `end-tasks` reads the numbers.
+/// The order in which tasks are stopped, so that each can still save its work. The `end-tasks` script reads the
+/// numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StopGroup {
     WithoutData = 0,
-    /// For example a website with uploads, which may also use a database.
+    /// A task with data directories, such as a website with uploads, which may also use a database.
     WithData = 1,
-    /// It has data, and a port that is not a website's.
+    /// A task with data directories and a port that does not serve a website.
     Database = 2,
 }
 
@@ -78,7 +79,8 @@ impl StopGroup {
 }
 
 fn is_website(port: &ExposedPort) -> bool {
-    // An image's port is not known to speak HTTP. Without a target, `http` is also the default name of any other port.
+    // A port of an image is not marked as HTTP, so use its name. Without a target, `http` is just the default name of
+    // any port.
     let is_named = port.target.is_some() && port.name == "http";
     let is_public_site = port.is_public && !port.is_of_database();
     port.speaks_http() || is_public_site || is_named || port.target == Some(80)

@@ -8,9 +8,11 @@ use std::time::Duration;
 pub(crate) const WORK_DIR_LOCK_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Extra time allowed for killing all tasks, on top of the host's own timeouts.
 pub(crate) const KILL_ALL_SLACK: Duration = WITHDRAWAL.saturating_add(Duration::from_secs(10));
-/// How long tasks with data keep running while the others stop. `stop-tasks-at-shutdown` and `end-tasks` allow for it.
+/// How long tasks with data keep running while the others stop. The scripts `stop-tasks-at-shutdown` and `end-tasks`
+/// allow for this delay.
 pub(crate) const DATA_CLIENTS_STOP: Duration = Duration::from_secs(30);
-/// The part of that after which websites with data stop, so that a slow task leaves them time to use their database.
+/// How long websites with data wait for the tasks without data to stop. Shorter than [`DATA_CLIENTS_STOP`], so that the
+/// websites can still use their database while they stop.
 pub(crate) const DATALESS_STOP: Duration = Duration::from_secs(20);
 pub(crate) const KILL_ALL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Covers a reconnect or a failover. It is short because the whole cluster may be shutting down.
@@ -92,13 +94,14 @@ pub(crate) const CPU_SAMPLE_PERIOD_MIN: Duration = Duration::from_secs(1);
 pub(crate) const IDLE_SAMPLE_AGE_MAX: Duration = Duration::from_secs(170);
 /// For this long, the cached copy of an upload is not verified again.
 pub(crate) const FRESH_DOWNLOAD: Duration = Duration::from_secs(60);
-/// A new task is not searched for a database at once, which would slow down the start of many.
+/// Delay before a new task is first searched for databases. An immediate search would slow down the start of many
+/// tasks.
 pub(crate) const FIRST_DATABASE_SEARCH: Duration = Duration::from_secs(10);
 /// Minimum time between searches of one task. They happen only when a report is sent anyway.
 pub(crate) const DATABASE_SEARCH_INTERVAL: Duration = Duration::from_secs(100);
 /// Delay from a change to its report. It batches changes, and lets a new task finish starting.
 pub(crate) const USAGE_REPORT_DELAY: Duration = Duration::from_secs(2);
-/// The same after a forwarded request. It bounds how often a busy host reports.
+/// Like [`USAGE_REPORT_DELAY`], but after a forwarded request. Limits how often a busy host reports.
 pub(crate) const REQUESTS_REPORT_DELAY: Duration = Duration::from_secs(9);
 /// Interval between checks while no task terminates.
 pub(crate) const SANDBOX_GC_INTERVAL: Duration = Duration::from_secs(60);
@@ -217,8 +220,8 @@ pub(crate) const DATA_SIZE: Duration = Duration::from_millis(100);
 pub(crate) const DATA_MARK_PAUSE: Duration = Duration::from_secs(50);
 /// How often a running task outdates the earlier copies of its directories. Each time costs an entry in the log.
 pub(crate) const GENERATION_INTERVAL: Duration = Duration::from_secs(600);
-/// New directories that no task has used for this long are abandoned. A restore installs none until it has filled
-/// those of all instances, and the backup of each may have taken 20 hours.
+/// Staged directories that no task has used for this long count as abandoned. A restore installs nothing until it has
+/// filled the directories of all instances, and each backup may have taken 20 hours.
 pub(crate) const INCOMING_DATA_IDLE: Duration = Duration::from_secs(24 * 3_600);
 pub(crate) const DATA_LISTING_PAGE: Duration = Duration::from_secs(2);
 /// Covers a failover, or a restart of the source's agent.

@@ -56,7 +56,7 @@ pub(super) struct PortProbe {
     pub(super) number: u16,
     /// A path that must return 2xx. Without it, the port only has to accept connections.
     pub(super) check: Option<String>,
-    /// The domain to request it from, once that has passed.
+    /// The domain for which `check` is requested, once a request for that domain has passed.
     pub(super) domain: Option<String>,
 }
 
@@ -245,7 +245,7 @@ fn fill_references(
     Ok((ports, values))
 }
 
-/// Whether the task starts none of its job's processes, like that of `aurora run` or of a move.
+/// Whether the task starts none of its job's processes, like the task of `aurora run` or of a data move.
 pub(super) fn is_idle(order: &Order) -> bool {
     match order.runtime.kind() {
         TaskKind::Run | TaskKind::RestoreRun | TaskKind::RestoreInstall | TaskKind::Move => true,

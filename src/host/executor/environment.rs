@@ -34,7 +34,7 @@ pub(super) struct Environment {
     /// Their programs come first in the inherited `PATH`.
     build_outputs: Vec<String>,
     layout: SandboxLayout,
-    /// Whether the task is a build step, or runs their result.
+    /// Whether the task is a build step, or runs the result of build steps.
     has_build_steps: bool,
     /// Whether the task runs the result of build steps, and is not one of them.
     has_built_sandbox: bool,

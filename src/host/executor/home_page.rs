@@ -1,12 +1,12 @@
-//! The first readiness of an HTTP port, which requests its `check`, or else `/`, as a visitor would.
+//! The initial readiness probe of an HTTP port. It requests the port's `check` path, or else `/`, as a visitor would.
 //!
 //! ```text
 //! Visit ──3xx, 4xx──▶ Local ──▶ ready, or not
 //!   └──5xx in an update──┴──▶ Previous ──▶ ready if the previous version fails in the same way
 //! ```
 //!
-//! Without a domain, the visit is the local request. Once the port has been ready, it only has to pass its `check`, or
-//! else to accept connections: a slow home page must not take every instance out.
+//! Without a domain, the visitor's request is the local request. Once the port has been ready, it only has to pass its
+//! `check`, or else to accept connections: a slow home page must not make every instance unready.
 
 use super::definition::Definition;
 use super::http::{Call, HttpError, Method, RedirectError, Response};
@@ -20,13 +20,13 @@ use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The state of one port's first readiness.
+/// The state of the initial readiness probe of one HTTP port.
 #[derive(Debug)]
 pub(super) struct HomePage {
     /// The task's port.
     pub(super) number: u16,
     exposed: ExposedPort,
-    /// Whether it is the port that gets the job's domains, if there are any.
+    /// Whether this port serves the job's domains, if the job has any.
     is_site: bool,
     domains: Vec<String>,
     is_on_trial: bool,
@@ -34,27 +34,27 @@ pub(super) struct HomePage {
     visit: Option<Visit>,
     /// The status that decides the current probe. A rate limit on either of its requests takes precedence.
     pub(super) status: Option<u16>,
-    /// When the previous version may be asked next; `None` if there is none.
+    /// When the previous version may be probed next for comparison; `None` if there is no previous version.
     next_comparison: Option<Instant>,
     timeout: Duration,
     closing_since: Option<Instant>,
     errors_since: Option<Instant>,
     /// Whether the task has answered on ::1.
     pub(super) uses_ipv6: bool,
-    /// The domain with which the port has passed, unless the local request has decided.
+    /// The domain for which the probe has passed. `None` if the request for `localhost` decided the result.
     pub(super) accepted_domain: Option<String>,
-    /// Set once the port is known to speak another protocol. It is the message with which the task fails.
+    /// The task's failure message, set once the port is known to speak a protocol other than HTTP.
     pub(super) rejection: Option<String>,
 }
 
 /// The request in progress.
 #[derive(Debug)]
 enum Step {
-    /// As a visitor, following the redirects within the site.
+    /// A request like a visitor's, which follows redirects within the site.
     Visit,
-    /// For `localhost`, because some applications answer a probe only under that name.
+    /// A request for `localhost`, because some applications answer a probe only under that name.
     Local,
-    /// To the previous version, after the task has answered with this error.
+    /// A request to the previous version, after the task has responded with this error.
     Previous {
         status: u16,
         description: String,
@@ -62,7 +62,7 @@ enum Step {
     },
 }
 
-/// What follows a response.
+/// What the probe does after a response.
 #[derive(Debug)]
 pub(super) enum Next {
     Ask(Box<Call>),
@@ -70,7 +70,7 @@ pub(super) enum Next {
 }
 
 impl HomePage {
-    /// Returns those of a task, by the check of their port.
+    /// Returns the probes of a task, keyed by the check ID of their port.
     pub(super) fn all(definition: &Definition, order: &Order) -> BTreeMap<CheckId, Box<Self>> {
         let ports = order
             .runtime
@@ -114,7 +114,7 @@ impl HomePage {
         })
     }
 
-    /// Returns what a visitor would get from the job's site.
+    /// Returns the response that a visitor would get from the job's site.
     pub(super) fn visit(&self) -> Option<Visit> {
         self.visit.filter(|_| self.is_site)
     }
@@ -197,7 +197,7 @@ impl HomePage {
                 return Next::Ask(Box::new(next));
             }
         }
-        // Only the first response decides readiness. The later ones just show where a visitor ends up.
+        // Only the first response decides readiness. Later responses only show where a visitor ends up.
         match (self.domains.first(), call.was_redirected()) {
             (None, true) => Next::Done(None),
             (None, false) => self.handle_local(now, call, result, mask),
@@ -298,7 +298,8 @@ impl HomePage {
     }
 
     fn handle_failure(&mut self, now: Instant, call: &Call, reason: &HttpError) -> String {
-        // A `check` must keep to its timeout later on too, and shows by itself that the port is meant to speak HTTP.
+        // The timeout of a `check` is not extended, because it also applies later. A `check` also implies that the port
+        // is meant to speak HTTP.
         if self.exposed.check.is_some() {
             return self.failure(reason);
         }
@@ -318,7 +319,8 @@ impl HomePage {
             }
             _ => None,
         };
-        // Fail early only for a new version. An accepted one has served HTTP before, so it gets its whole startup time.
+        // Fail early only for a new version. An accepted version has served HTTP before, so it gets its whole startup
+        // time.
         if let Some(symptom) = symptom
             && self.is_on_trial
         {

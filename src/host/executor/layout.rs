@@ -8,10 +8,10 @@ use aurora_model::{Bundle, workdir};
 use aurora_protocol::order::Order;
 use std::path::{Path, PathBuf};
 
-/// The default is that of a plain task without `clean_workdir`.
+/// The layout of a sandbox. The default applies to a plain task without `clean_workdir`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SandboxLayout {
-    /// Relative to the sandbox, like `home`.
+    /// The working directory, relative to the sandbox like `home`.
     workdir: &'static str,
     home: &'static str,
     /// The path of the sandbox that all tasks and build steps of the job share.
@@ -66,7 +66,7 @@ impl SandboxLayout {
         all
     }
 
-    /// The directory into which a bundle is unpacked. One that is meant for the image is no part of the release.
+    /// The directory into which a bundle is unpacked. A bundle that is meant for the image is not part of the release.
     pub fn directory_of(self, bundle: &Bundle, sandbox: impl AsRef<Path>) -> PathBuf {
         match bundle.to {
             Some(_) => sandbox.as_ref().to_owned(),
@@ -74,8 +74,8 @@ impl SandboxLayout {
         }
     }
 
-    /// Splits a user's path into a directory of the sandbox and the rest. It starts in the working directory, unless it
-    /// names the logs or a path in `~/`.
+    /// Splits a user's path into a directory of the sandbox and the rest. The path is relative to the working
+    /// directory, unless it names the logs or a path in `~/`.
     pub fn resolve(self, path: &str) -> (&'static Path, &str) {
         match workdir::below_home(path) {
             Some(rest) if self.is_clean() => (Path::new(self.home), rest),
@@ -93,7 +93,7 @@ impl SandboxLayout {
         self.fixed.map(Path::new)
     }
 
-    /// The second path of the sandbox in an image, which exists even if the task does not work there.
+    /// The alias of the sandbox in an image. The alias exists even if the task has another working directory.
     pub fn image_alias(self) -> &'static Path {
         Path::new(self.fixed.unwrap_or(paths::SANDBOX_ALIAS))
     }

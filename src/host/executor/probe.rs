@@ -273,7 +273,7 @@ pub(super) fn failed_check(url: &str, response: &Response, mask: &Mask) -> Strin
     )
 }
 
-/// A probe every second uses up the usual rate limits by itself, so 429 is no failure of its own.
+/// Probing every second can exceed common rate limits by itself, so status 429 does not count as a failure.
 pub(super) fn passes_check(status: u16) -> bool {
     matches!(status, 200..300 | RATE_LIMITED)
 }

@@ -1,11 +1,11 @@
 //! The readiness file: whether a running task should get traffic.
 //!
 //! Readiness may change any number of times, so it is not appended to the checkpoint. The executor overwrites one
-//! fixed-size frame instead, which agents of older releases never open. Its sequence number comes from the same counter
-//! as those of the checkpoint. It is not synced, because the task does not survive a power loss.
+//! fixed-size frame instead, which agents of older releases never open. The frame's sequence number comes from the same
+//! counter as the checkpoint's. The file is not synced, because the task does not survive a power loss.
 //!
 //! A second frame holds the result of the last failed probe, a third the ports that respond only on ::1, and a fourth
-//! what a visitor would get. Agents before 0.6.0 read only the first.
+//! the response that a visitor would get. Agents before 0.6.0 read only the first.
 
 use super::paths;
 use crate::timeouts;
@@ -25,7 +25,7 @@ const PROBE_CHARS_MAX: usize = 300;
 const IPV6_OFFSET: usize = PROBE_OFFSET + frame::HEADER_BYTES + PROBE_CHARS_MAX * 4;
 /// Two bytes per port.
 const IPV6_BYTES_MAX: usize = 2_048;
-/// This last frame ends within the file's first block.
+/// The offset of the last frame, which ends within the file's first block.
 const VISIT_OFFSET: usize = IPV6_OFFSET + frame::HEADER_BYTES + IPV6_BYTES_MAX;
 const VISIT_BYTES: usize = 3;
 
@@ -80,7 +80,7 @@ pub fn ipv6_ports(bytes: &[u8]) -> Vec<u16> {
     ports.copied().map(u16::from_le_bytes).collect()
 }
 
-/// Returns what the first successful probe has found out about the task's visitors.
+/// Returns the response that a visitor would get, according to the first successful probe.
 pub fn visit(bytes: &[u8]) -> Option<Visit> {
     let (payload, _) = frame::decode(bytes, VISIT_OFFSET, VISIT_BYTES).ok()??;
     let (status, flag) = payload.split_first_chunk()?;

@@ -466,7 +466,8 @@ impl Runner {
             if let Some(cause) = self.sockets.explain(now, check, definition, exposed) {
                 *failure = cause;
             }
-            // Every server starts that way, so it must not read like an error. A timeout still quotes the failure.
+            // Every server refuses connections at first, so the message must not read like an error. A timeout still
+            // quotes the failure.
             if failure.ends_with(crate::http::UNREACHABLE) {
                 self.record_probe("the program is not listening on its port yet");
             } else {

@@ -14,7 +14,7 @@ pub(crate) const STARTUP_PROBE_INTERVAL_MIN: Duration = Duration::from_millis(10
 pub(crate) const STARTUP_PROBE_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// Interval between probes afterwards.
 pub(crate) const PORT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval after status 429.
+/// Interval between probes after status 429.
 pub(crate) const RATE_LIMITED_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// Bounds of the delay before an early probe. The delay grows with the age of the task, because a probe may be
 /// expensive.
@@ -31,8 +31,8 @@ pub(crate) const HOME_PAGE_MIN: Duration = Duration::from_secs(3);
 pub(crate) const HOME_PAGE_MAX: Duration = Duration::from_secs(48);
 /// Time for which a starting server may close connections. PostgreSQL and Redis do that to every HTTP request.
 pub(crate) const HOME_PAGE_CLOSING_MAX: Duration = Duration::from_secs(5);
-/// Time for which a task waits for a status below 500 while visitors wait too. A task of an accepted version is then
-/// ready, because its other paths may work. One of a new version fails.
+/// How long a task waits for a status below 500 during an outage. After that, a task of an accepted version counts as
+/// ready, because its other paths may work, and a task of a new version fails.
 pub(crate) const HOME_PAGE_ERRORS_MAX: Duration = Duration::from_secs(10);
 /// Minimum interval between requests to the previous version.
 pub(crate) const HOME_PAGE_COMPARISON_INTERVAL: Duration = Duration::from_secs(2);

@@ -44,16 +44,16 @@ pub(crate) struct Context<'a> {
     pub(crate) due: &'a mut Due,
 }
 
-/// The periodic work that connections have caused.
+/// The periodic work that is pending because of activity on connections.
 #[derive(Debug, Default)]
 pub(crate) struct Due {
-    /// A watched port has counts that the agent lacks.
+    /// A port that an update is watching has request counts that the agent has not received.
     pub(crate) latest_counts: bool,
-    /// Any port has.
+    /// Some port has request counts for the next usage report.
     pub(crate) new_counts: bool,
-    /// A request may become delayed.
+    /// A request is waiting for its response, and may have to be counted as delayed.
     pub(crate) sweep: bool,
-    /// A client of this port has waited for a backend in vain.
+    /// A client of this port has waited for a backend, and none became available.
     pub(crate) unserved_port: Option<u16>,
 }
 
@@ -91,9 +91,9 @@ struct Upstream {
     /// Where the unanswered HTTP requests begin.
     request: Position,
     wait: Wait,
-    /// Once a response has begun that ends only with the connection: whether it is an ordinary one, not a stream.
+    /// Set once the last response of the connection has begun: whether it is an ordinary response rather than a stream.
     is_last_response_ordinary: Option<bool>,
-    /// While its task stops: the bytes that both sides have received, and since when.
+    /// While the backend's task is stopping: the bytes that both sides have received, and when that count last changed.
     moved: Option<(u64, Instant)>,
     /// Once one side is broken: the bytes that the other has acknowledged, and since when.
     stalled: Option<(u64, Instant)>,
@@ -105,7 +105,7 @@ impl Upstream {
     }
 }
 
-/// What remains of an [`Upstream`] while its request is sent to the same backend again.
+/// The state that is kept from an [`Upstream`] while its request is resent to the same backend.
 #[derive(Debug)]
 struct Repetition {
     backend: Backend,
@@ -125,7 +125,7 @@ pub(crate) struct Connection {
     hold_until: Instant,
     /// Requests for the next backend, which the previous one has missed.
     replay: Vec<u8>,
-    /// Set while those requests must go to no other backend.
+    /// Set while requests are being resent to the same backend, and must not go to another backend.
     repetition: Option<Box<Repetition>>,
     /// `None` if the connection is opaque.
     http: Option<Tracker>,
@@ -223,13 +223,14 @@ impl Connection {
         upstream.backend.task.as_ref()
     }
 
-    /// Whether it is known to be idle, an event stream or upgraded. Closing any other connection may cut a request.
+    /// Whether the connection is known to be idle, an event stream or upgraded. Closing any other connection may cut a
+    /// request.
     pub(crate) fn is_idle_or_stream(&self) -> bool {
         self.has_exchange() == Some(false)
     }
 
-    /// Whether an HTTP request or its response is in progress, other than a stream. That is unknown for plain TCP, and
-    /// for a link whose forwarder has not reported it.
+    /// Whether an HTTP request or its response is in progress, other than a stream. `None` for plain TCP, and for a
+    /// link whose forwarder has not reported it.
     fn has_exchange(&self) -> Option<bool> {
         self.has_exchange_with(self.upstream()?)
     }
@@ -242,7 +243,7 @@ impl Connection {
         }
     }
 
-    /// Whether it has an exchange that has not stalled since the first call.
+    /// Whether a request or response is in progress, and has not stalled since the first call of this method.
     pub(crate) fn is_transferring(&mut self, now: Instant) -> bool {
         let has_exchange = self.has_exchange() == Some(true);
         let (State::Connected(upstream), true) = (&mut self.state, has_exchange) else {
@@ -334,7 +335,8 @@ impl Connection {
     }
 
     fn connect(&mut self, context: &mut Context<'_>) -> Option<Progress> {
-        // The task no longer accepts connections, so the request may have killed it.
+        // The task no longer accepts connections, so the resent request may have crashed it. Do not try another
+        // backend.
         if let (Some(mut failed), Some(http)) = (self.repetition.take(), &self.http) {
             failed.wait.note_close(&failed.backend, http, context);
             self.client.close();
@@ -595,7 +597,7 @@ impl Connection {
         if !socket.is_eof {
             return false;
         }
-        // A request that may have crashed its backend must not reach another one.
+        // A request that may have crashed its backend must not reach another backend.
         let may_retry = socket.allows_retry(upstream.request, http.methods);
         let is_client_waiting = !self.client.is_eof && !self.client.is_broken;
         if is_client_waiting {
@@ -611,7 +613,7 @@ impl Connection {
                 return true;
             }
         } else if is_client_waiting && http.is_unanswered() {
-            // Only one worker process of the task may have died.
+            // Resend to the same task, because only one of its worker processes may have died.
             if let Some(requests) = http.take_for_repetition() {
                 self.repeat(requests, upstream, context);
                 return true;
@@ -641,7 +643,7 @@ impl Connection {
             client.shut_down(|| backend.acknowledged());
         }
         if client.is_complete() {
-            // Keep following a request that is waiting, to tell a task that hangs from a client that aborts.
+            // Keep tracking a request that is waiting, to distinguish a hung task from a client that aborts.
             self.http.take_if(|_| !upstream.wait.is_active());
             backend.shut_down(|| u64::MAX);
             if backend.is_complete() && (client.flush() || client.is_broken) && backend.flush() {

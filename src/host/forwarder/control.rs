@@ -64,7 +64,7 @@ pub enum Message {
     Placeholders,
     /// The host has no address from which to connect to this backend for a remote client.
     NoSource(Address),
-    /// The requests to a port since the last such message.
+    /// The request counts of a port since the previous `Requests` message.
     Requests(Box<PortTraffic>),
     /// A route. Further messages for the same port append backends.
     Route(Route),
@@ -72,7 +72,8 @@ pub enum Message {
     Traffic(Box<TaskTraffic>),
     /// A task of this host that is being stopped.
     Stop(Stop),
-    /// Repeated for each task that is to [finish its transfers](StopMode::FinishTransfers): whether it has any.
+    /// Whether a task has transfers in progress. Sent repeatedly for each task that may [finish its
+    /// transfers](StopMode::FinishTransfers).
     Transfers((TaskId, bool)),
     /// A line for the agent's log.
     Warning(String),

@@ -1,5 +1,5 @@
-//! Counts what becomes of the requests to one port: all of them for the usage report, and the latest ones of each task
-//! for an update that watches them.
+//! Counts the outcomes of the requests to one port: all requests for the usage report, and each task's latest requests
+//! for an update that watches the task.
 
 use crate::timeouts;
 use aurora_base::clock::Instant;
@@ -9,24 +9,25 @@ use aurora_model::{
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A period lasts until this many requests count. A quiet service thus keeps a sample from long ago.
+/// A period lasts until it has this many classified requests, so a service with little traffic keeps an old sample.
 const PERIOD_REQUESTS_MIN: u64 = 20;
 
-/// The requests to one port.
+/// The request counts of one port.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     latest: BTreeMap<TaskId, Periods>,
-    /// Those since the last usage report, by the task that they reached.
+    /// The requests since the last usage report, by the task that they reached.
     unsent: BTreeMap<Option<TaskId>, (Traffic, Vec<RequestExample>)>,
     known: KnownRequests,
 }
 
-/// Only new requests end a period, so a standby keeps the counts from just before the switch.
+/// The recent request counts of one task. Only new requests end a period, so a standby task keeps its counts from just
+/// before the traffic switch.
 #[derive(Debug, Default)]
 struct Periods {
     previous: Traffic,
     current: Traffic,
-    /// All before `current`.
+    /// The sum of all periods before `current`.
     earlier: Traffic,
     since: Instant,
     examples: Vec<RequestExample>,
@@ -36,7 +37,8 @@ struct Periods {
 }
 
 impl Counts {
-    /// Counts requests by status and duration. Only [`Self::classify`] makes them evidence.
+    /// Counts requests by status and duration. Only requests passed to [`Self::classify`] affect the verdict on a
+    /// version.
     pub(crate) fn add(&mut self, task: Option<&TaskId>, mut traffic: Traffic, now: Instant) {
         traffic.classified = Some(Outcomes::default());
         self.add_classified(task, traffic, now);
@@ -63,7 +65,7 @@ impl Counts {
         periods.is_reported = false;
     }
 
-    /// Counts the outcome of a request, and keeps one that has failed as an example.
+    /// Counts the outcome of a request, and keeps a failed request as an example.
     pub(crate) fn classify(
         &mut self,
         task: &TaskId,
@@ -79,7 +81,7 @@ impl Counts {
         };
         self.add_classified(Some(task), traffic, now);
         let has_counted = outcomes.total() > outcomes.succeeded;
-        // A new page that has never worked does not count, but its author wants to see it.
+        // A failure of a page that has never worked does not count, but is still shown as an example.
         if !has_counted && outcomes.unknown_failures == 0 {
             return;
         }
@@ -108,15 +110,15 @@ impl Counts {
         });
     }
 
-    /// Makes the next report include every task, for an agent that may know none.
+    /// Makes the next report include every task, for an agent that may have no counts yet.
     pub(crate) fn repeat(&mut self) {
         for periods in self.latest.values_mut() {
             periods.is_reported = false;
         }
     }
 
-    /// Passes the latest requests of each task that has had new ones to `send`, which returns whether they were
-    /// delivered. Returns whether all were.
+    /// Passes the latest counts of each task with new requests to `send`, which returns whether it delivered them.
+    /// Returns whether all counts were delivered.
     pub(crate) fn report_latest(
         &mut self,
         port: u16,

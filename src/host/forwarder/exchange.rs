@@ -1,4 +1,4 @@
-//! Follows the wait of a request for its response, and counts how it ends.
+//! Tracks a request while it waits for its response, and counts the outcome.
 
 use crate::connection::Context;
 use crate::control::Backend;
@@ -7,13 +7,13 @@ use aurora_base::clock::Instant;
 use aurora_model::{RequestEnd, Traffic};
 use std::time::Duration;
 
-/// The wait on one connection to a backend. Of pipelined requests, only the first can become delayed.
+/// The wait for a response on one connection to a backend. Of pipelined requests, only the first can become delayed.
 #[derive(Clone, Debug)]
 pub(crate) struct Wait {
     stage: Stage,
     /// When the backend was last sent data, unless a request was already waiting.
     since: Instant,
-    /// Whether the client left before the request was delayed. The task may still answer it.
+    /// Whether the client disconnected before the request counted as delayed. The task may still respond.
     has_left_early: bool,
     /// While the body of a successful response is incomplete: how long its request has waited.
     open_body: Option<Duration>,
@@ -23,7 +23,7 @@ pub(crate) struct Wait {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// No complete request is without its response.
+    /// No complete request is waiting for a response.
     None,
     Begun,
     /// The request is counted as delayed.
@@ -67,8 +67,9 @@ impl Wait {
         }
     }
 
-    /// Counts a request that has become delayed, or whose client has left since. One whose client leaves earlier still
-    /// counts if its task keeps it open, because an impatient monitor may be all that a hung service sees.
+    /// Counts a request that has become delayed, or whose client has disconnected since. A request whose client
+    /// disconnects earlier still counts if the task keeps it open, because a hung service's only client may be a
+    /// monitor with a short timeout.
     pub(crate) fn check(
         &mut self,
         backend: &Backend,
@@ -114,7 +115,7 @@ impl Wait {
         let mut answered = std::mem::take(&mut http.answered);
         let waited = context.now.since(self.since);
         answered.durations.record(waited, answered.responses);
-        // The sweep may not have found it yet.
+        // The periodic sweep may not have counted this request as delayed yet.
         answered.delayed = answered.durations.delayed();
         if self.stage == Stage::Delayed {
             answered.delayed = answered.delayed.saturating_sub(1);
@@ -150,8 +151,8 @@ impl Wait {
         self.has_slow_client = true;
     }
 
-    /// Counts a response in whose body the backend has closed the connection. Servers do that to a client that stops
-    /// reading, such as a paused video player, so it is no failure if the client was slow.
+    /// Counts a response that the backend has truncated by closing the connection. Servers do that to a client that
+    /// stops reading, such as a paused video player, so the response has not failed if its client was slow.
     pub(crate) fn note_end_of_data(
         &mut self,
         backend: &Backend,
@@ -189,7 +190,8 @@ impl Wait {
             ..Traffic::default()
         };
         context.count(backend, closed);
-        // A server may also reject a malformed or oversized request that way, before it is complete.
+        // A server may also close the connection to reject a malformed or oversized request before the request is
+        // complete.
         if http.is_waiting() {
             context.classify(backend, http, RequestEnd::Closed, waited);
         }

@@ -17,15 +17,15 @@ const REPLAY_BYTES_MAX: usize = 16 << 10;
 const RETRIES_MAX: u8 = 2;
 /// Maximum length of [`Tracker::request`].
 const REQUEST_BYTES_MAX: usize = 120;
-/// The types of responses that are not meant to end.
+/// The content types of responses that are not meant to end.
 const STREAM_TYPES: [&str; 2] = ["text/event-stream", "multipart/x-mixed-replace"];
 
-/// What repeating a request does, in the terms of RFC 9110.
+/// The effect of repeating a request, in the terms of RFC 9110.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MethodKind {
     #[default]
     Safe,
-    /// A late repetition can still undo a newer write.
+    /// Can be repeated, although a late repetition can still undo a newer write.
     Idempotent,
     Other,
 }
@@ -52,7 +52,7 @@ pub struct Tracker {
     pending: VecDeque<Request>,
     /// All request bytes since the connection was idle, while they are few and unanswered.
     replay: Option<Vec<u8>>,
-    /// The least repeatable among those requests.
+    /// The method kind that is least safe to retry among the buffered requests.
     pub methods: MethodKind,
     retries: u8,
     /// Request bytes since the connection was idle.
@@ -63,11 +63,11 @@ pub struct Tracker {
     pub request: Vec<u8>,
     /// The status of the latest response.
     pub status: u16,
-    /// Whether that response began an event stream or another protocol.
+    /// Whether the latest response began an event stream or another protocol.
     pub is_stream: bool,
-    /// Whether that response belongs to [`Self::request`], and not to an earlier one in a pipeline.
+    /// Whether the latest response belongs to [`Self::request`], and not to an earlier pipelined request.
     pub is_for_latest_request: bool,
-    /// Whether the connection ends with that response.
+    /// Whether the connection ends with the latest response.
     pub is_closing: bool,
 }
 
@@ -76,7 +76,7 @@ pub struct Tracker {
 struct Request {
     is_head: bool,
     is_last: bool,
-    /// Whether it came through the edge or a similar proxy.
+    /// Whether the request came through the edge or a similar reverse proxy.
     is_proxied: bool,
 }
 
@@ -119,7 +119,7 @@ impl Tracker {
             .filter(|_| self.retries <= RETRIES_MAX)
     }
 
-    /// Returns the bytes of safe requests that the backend has dropped unanswered. No retry follows this one.
+    /// Returns the bytes of safe requests that the backend has dropped unanswered. They are resent only once.
     pub fn take_for_repetition(&mut self) -> Option<Vec<u8>> {
         let is_repeatable = self.is_waiting() && self.methods == MethodKind::Safe;
         self.replay.take_if(|_| is_repeatable)
@@ -187,7 +187,7 @@ impl Tracker {
                 Err(_) => is_proxied && has_invalid_syntax(bytes),
             };
             if is_rejected {
-                // The proxy answers the visitor with this status instead.
+                // The reverse proxy rejects this response, and sends the visitor a 502 instead.
                 self.status = 502;
                 self.answered += Traffic::of_response(self.status);
                 return Err(Opaque);
@@ -205,7 +205,7 @@ impl Tracker {
                 return Err(Opaque);
             }
             let request = self.pending.pop_front().ok_or(Opaque)?;
-            // The body of the last response is still followed, to see whether it is complete.
+            // The body of the last response is still tracked, to detect truncation.
             self.is_closing = request.is_last || !is_persistent(head.version, head.headers);
             if request.is_head || is_bodiless(code) {
                 return Ok(Some((length, Framing::EMPTY)));
@@ -236,7 +236,7 @@ fn values<'a>(headers: &'a [Header<'a>], name: &'a str) -> impl Iterator<Item = 
     named.flat_map(|it| it.value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii))
 }
 
-/// Whether the head of a response has a line that is no header, as after a line break in a value.
+/// Whether the head of a response has a line that is not a valid header, as after a line break in a value.
 fn has_invalid_syntax(bytes: &[u8]) -> bool {
     let lines = bytes.split_inclusive(|it| *it == b'\n').skip(1);
     let mut head = lines.take_while(|it| it.ends_with(b"\n") && !it.trim_ascii().is_empty());

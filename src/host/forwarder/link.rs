@@ -44,7 +44,8 @@ pub(crate) enum Signal {
     Connected,
     /// The task is no longer ready, so an HTTP client should move at the next boundary.
     Drain,
-    /// From a dialer that drains: whether a request or its response is in progress. Only the dialer follows HTTP.
+    /// Sent by the connecting forwarder during a drain: whether a request or its response is in progress. Only that
+    /// forwarder parses HTTP.
     Exchange(bool),
     /// The sender's side has closed cleanly.
     End {

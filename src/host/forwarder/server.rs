@@ -86,7 +86,7 @@ struct Slot {
     is_admitted: bool,
     is_held: bool,
     is_queued: bool,
-    /// Whether to reset it: its host was removed, or its task is stopping.
+    /// Whether to reset the connection: its host was removed, or its task is stopping.
     is_revoked: bool,
 }
 
@@ -564,7 +564,7 @@ impl Forwarder {
     }
 
     fn send_counts(&mut self) {
-        // No counts are lost without an agent: they are sent once the next one has sent its routes.
+        // No counts are lost without an agent: they are sent once the next agent has sent its routes.
         let Some(agent) = &self.agent else {
             (self.due.latest_counts, self.due.new_counts) = (false, false);
             return;
@@ -698,7 +698,7 @@ impl Forwarder {
     }
 
     fn set_stops(&mut self, stops: Vec<Stop>) {
-        // Other hosts first need time to learn of a new stop, and to tell which of their links carry a transfer.
+        // Other hosts first need time to learn of a new stop, and to report which of their links carry a transfer.
         if self.stops.set(stops, self.now) {
             (self.due.sweep, self.next_sweep) = (true, self.now + timeouts::SWEEP_INTERVAL);
         }

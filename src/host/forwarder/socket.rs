@@ -70,7 +70,7 @@ pub fn hold(address: SocketAddr, replaced: &[&TcpListener]) -> io::Result<TcpLis
 /// Turns a listener into a placeholder.
 pub(crate) fn stop_listening(socket: impl AsFd) -> Result<(), Errno> {
     rustix::net::shutdown(&socket, rustix::net::Shutdown::Read)?;
-    // It was needed to bind beside old connections. Now it would let any program share the port.
+    // `SO_REUSEADDR` was needed to bind while old connections exist. Now it would let any program share the port.
     sockopt::set_socket_reuseaddr(socket, false)
 }
 
@@ -349,7 +349,7 @@ impl Socket {
         (self.is_eof, self.is_broken, self.ending) = (true, true, ending);
     }
 
-    /// Whether the peer has sent all that it ever will, even if some of that is unread.
+    /// Whether the peer has finished sending, even if some of its data is still unread.
     pub(crate) fn has_ended(&self) -> bool {
         self.is_eof || self.has_fin
     }
@@ -425,8 +425,8 @@ impl Socket {
         TcpInfo::of(&self.stream).map_or(u64::MAX, |it| it.acknowledged)
     }
 
-    /// Whether the data from `position` on may go to another backend, after this one has ended: it has received none of
-    /// it, or has ended only because its host was lost and the `methods` allow that. A reset proves neither.
+    /// Whether the data from `position` on may be resent to another backend. That requires that this backend received
+    /// none of the data, or that its host was lost and the `methods` allow a retry. A reset proves neither.
     pub(crate) fn allows_retry(&self, position: Position, methods: MethodKind) -> bool {
         match self.ending {
             Ending::Closed => self.acknowledged() <= position.wire,

@@ -19,12 +19,12 @@ pub(crate) struct Stops(BTreeMap<(TaskId, u16), (StopMode, Instant)>);
 pub(crate) struct Review {
     /// The slots of the connections to close.
     pub(crate) closed: Vec<usize>,
-    /// The tasks that may finish their transfers, and whether each has one that is still moving.
+    /// The tasks that may finish their transfers, and whether each has a transfer that is making progress.
     pub(crate) transfers: BTreeMap<TaskId, bool>,
 }
 
 impl Stops {
-    /// Replaces the stops. Returns whether any is new; its drain begins now.
+    /// Replaces the list of stopping tasks. Returns whether any task is new; its drain begins now.
     pub(crate) fn set(&mut self, stops: Vec<Stop>, now: Instant) -> bool {
         let known = std::mem::take(&mut self.0);
         for stop in stops {
@@ -68,8 +68,8 @@ impl Stops {
                 Some((StopMode::CloseConnections, _)) | None => {}
             }
         }
-        // A stream must not gain time from another client's download. Without one, the task gets its stop signal now,
-        // and can end its streams in an orderly way.
+        // Another client's download must not extend the life of a stream. A task without transfers gets its stop signal
+        // now, and can close its streams gracefully.
         streams.retain(|(_, task)| transferring.contains(task));
         review.closed.extend(streams.iter().map(|it| it.0));
         for ((task, _), (mode, _)) in &self.0 {

@@ -57,11 +57,12 @@ pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
 // Stopping tasks
 
-/// Time for a server that has received its stop signal to end its connections in an orderly way.
+/// Time for a server that has received its stop signal to close its connections gracefully.
 pub(crate) const CLOSE_AFTER_DRAIN: Duration = Duration::from_secs(2);
 /// A transfer has stalled once its sender has been silent for this long.
 pub(crate) const SENDER_STALL: Duration = Duration::from_secs(10);
-/// The same for a receiver. The buffers on the way hold megabytes, so a slow one makes room only now and then.
+/// A transfer has stalled once its receiver has accepted nothing for this long. Network buffers hold megabytes, so a
+/// slow receiver frees space only occasionally.
 pub(crate) const RECEIVER_STALL: Duration = Duration::from_secs(60);
 
 // Warnings

@@ -91,7 +91,8 @@ pub(super) fn run_among(step: &mut Step<'_>, command: &Command, siblings: &[JobK
     done.unwrap_or_else(|rejection| rejection)
 }
 
-/// Checks the configurations that a step has submitted, from its op `first` on, against the tables `before` that.
+/// Checks the configurations that a step has submitted, starting at the operation with index `first`, against the
+/// tables `before` those operations.
 pub(super) fn check_ops(
     step: &Step<'_>,
     before: &Tables,

@@ -111,7 +111,7 @@ pub(super) struct StepContext {
     pub(super) connections: Connections,
     /// The services with a process in a crash loop: the task's configuration, and when the report expires.
     pub(super) process_loops: BTreeMap<JobKey, (Arc<TaskConfig>, Instant)>,
-    /// The version of each job that has failed its requests since a deploy.
+    /// For each job, the version whose HTTP requests have been failing since its deploy.
     pub(super) failing_versions: BTreeMap<JobKey, u32>,
     /// Time of each update's last pulse.
     pub(super) pulses: Pulses,

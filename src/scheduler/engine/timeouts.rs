@@ -19,7 +19,8 @@ pub(crate) const PREEMPTION_BATCH_DELAY: Duration = Duration::from_millis(20);
 pub(crate) const RESERVATION_EXTENSION: Duration = Duration::from_secs(10);
 /// How long after a cold start a service's further instances wait for hosts that are still booting.
 pub(crate) const HOST_RETURN: Duration = Duration::from_secs(60);
-/// Interval between their attempts. A backoff would also delay the other tasks of their group.
+/// Interval between the placement attempts of instances that wait for booting hosts. A backoff would also delay the
+/// other tasks of their group.
 pub(crate) const HOST_RETURN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which instances follow the hosts.
 pub(crate) const PER_HOST_REVIEW_INTERVAL: Duration = Duration::from_secs(1);
@@ -124,7 +125,8 @@ pub(crate) const PRUNE_CONTINUE_DELAY: Duration = Duration::from_secs(1);
 pub(crate) const OLD_TASK_AGE: Duration = Duration::from_secs(2 * 86_400);
 /// Time for a client to read the outcome and the logs after the last task has terminated.
 pub(crate) const TEMPORARY_JOB_RETENTION: Duration = Duration::from_secs(600);
-/// How long after its change of a job a failing deploy can return that job to the earlier values of its secrets.
+/// How long replaced secret values are kept, so that a failing deploy can still roll a job back to them.
 pub(crate) const REPLACED_SECRET_RETENTION: Duration = Duration::from_secs(86_400);
-/// After this time, a version from an interrupted deploy is established, and the failure of the next deploy leaves it.
+/// After this time, a version from an interrupted deploy counts as established, and a failure of the next deploy does
+/// not roll it back.
 pub(crate) const DEPLOY_CONTINUATION: Duration = Duration::from_secs(3_600);

@@ -23,7 +23,7 @@ pub struct Flapping {
 /// The way in which a task terminated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Termination {
-    /// After the threshold, on request, or after a batch of work.
+    /// The task ran longer than the flapping threshold, was stopped on request, or exited after a batch of work.
     Normal,
     /// Before the threshold.
     Flapped,
@@ -107,7 +107,8 @@ impl Flapping {
     }
 }
 
-/// However long a failed backup has run, its cause needs time to pass.
+/// Returns the delay before a failed backup is retried. It applies however long the backup ran, because the cause needs
+/// time to clear.
 fn backup_retry_delay(ended: &ScheduledTask) -> Option<Duration> {
     if ended.config.runtime.kind() != TaskKind::Backup || ended.status != ScheduleStatus::Failed {
         return None;

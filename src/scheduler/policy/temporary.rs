@@ -21,7 +21,7 @@ pub fn parent(config: &TaskConfig) -> Option<JobKey> {
     config.job.sibling(&config.runtime.temporary.as_ref()?.of)
 }
 
-/// Returns the start of the names of a job's builds and probes, or of its other temporary tasks.
+/// Returns the name prefix of a job's build and probe tasks, or of its other temporary tasks.
 pub fn name_prefix(job: &JobKey, is_build: bool) -> String {
     let kind = if is_build { "build" } else { "run" };
     format!("{:.40}-{kind}-", job.name())

@@ -98,5 +98,5 @@ pub(crate) const USAGE_REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(3);
 pub(crate) const USAGE_REFRESH_PER_AGENT: Duration = Duration::from_millis(100);
 /// How long [`crate::usage::Usage::refreshed`] waits for agents.
 pub(crate) const USAGE_REFRESH: Duration = Duration::from_millis(250);
-/// A rate of requests covers at least the time between two reports of a busy host.
+/// A request rate is averaged over at least the time between two reports of a busy host.
 pub(crate) const REQUEST_RATE_PERIOD_MIN: Duration = Duration::from_secs(10);

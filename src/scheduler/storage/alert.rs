@@ -30,7 +30,7 @@ impl Alert {
         crate::stored::required_level(&[crate::Op::RemoveAlert { kind, subject }])
     }
 
-    /// Whether it exists only to be sent once. Readers do not see it as a problem.
+    /// Whether the alert is a note, which is only sent once to receivers. The API does not list notes as problems.
     pub fn is_note(&self) -> bool {
         self.problem.severity == aurora_model::Severity::Note
     }

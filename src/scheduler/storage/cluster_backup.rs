@@ -21,7 +21,7 @@ pub struct ClusterBackup {
     /// Why the last request failed.
     pub rejection: Option<String>,
     pub record: BackupRecord,
-    /// The full message for the record's fault, or else for that of its maintenance.
+    /// The full message for the fault in `record`, or else for its maintenance fault.
     pub failure: Option<String>,
     /// The configuration that the last backup lacks, each with the cause.
     pub omitted: Vec<String>,

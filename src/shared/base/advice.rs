@@ -61,7 +61,7 @@ pub fn set_setting(name: &str, value: impl std::fmt::Display) -> String {
     format!("sudo aurora setting set {name} {value}")
 }
 
-/// Quotes an argument of a command that a user pastes into a shell, if it needs that.
+/// Quotes an argument of a command that a user pastes into a shell, if necessary.
 pub fn shell_word(text: &str) -> String {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.,:/=@".contains(it);
     if text.chars().all(is_plain) {

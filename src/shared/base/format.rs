@@ -93,7 +93,7 @@ pub fn rate(per_second: f64) -> String {
     format!("{}/{unit}", decimal((value * digits).round() / digits))
 }
 
-/// Formats a share. Only none of the whole is `0%`, and only all of it `100%`.
+/// Formats a fraction as a percentage. Never rounds to `0%` or `100%`.
 pub fn percent(part: u64, whole: u64) -> String {
     let percent = 100.0 * part as f64 / whole.max(1) as f64;
     if part > 0 && percent < 1.0 {

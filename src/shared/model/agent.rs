@@ -113,7 +113,7 @@ impl Capability {
             }
             Self::Recovery => "Agent cannot back up, restore or copy data: upgrade it",
             Self::Settings => "Agent ignores the cluster's settings: upgrade it",
-            // One reason covers all hosts that lack Caddy, and their distributions may differ.
+            // The same message is shown for all hosts that lack Caddy, so it covers several distributions.
             Self::Edge => {
                 "Caddy is missing: on the host, run 'sudo apt install caddy' or 'sudo dnf install caddy', then \
                  'sudo systemctl disable --now caddy'; if it has no such package, like Ubuntu 22.04 or RHEL without \
@@ -310,10 +310,10 @@ pub struct AgentProfile {
     pub platform: crate::Platform,
     /// Empty without [`Capability::Settings`].
     pub own_flags: crate::settings::OwnFlags,
-    /// Whether it belongs to `aurora quickstart`, which states its limits once. If it cannot isolate tasks, it has that
-    /// obstacle but still accepts them.
+    /// Whether the agent belongs to `aurora quickstart`, which prints its limitations once. If such an agent cannot
+    /// isolate tasks, it reports that obstacle but still accepts isolated tasks.
     pub is_quickstart: bool,
-    /// The absolute path of its work directory; `None` before release 0.9.0.
+    /// The absolute path of the agent's work directory; `None` before release 0.9.0.
     pub work_dir: Option<String>,
 }
 

@@ -17,13 +17,14 @@ pub struct Backup {
     /// Whether a copy counts even if files changed meanwhile.
     pub allows_changes: bool,
     pub keep: Retention,
-    /// Whether the dump runs in a service that shares the directory, because its owner is not one.
+    /// Whether the dump runs in a service that shares the directory, because the directory's owner is not a service.
     pub runs_in_sharer: bool,
-    /// Takes the place of `dump` and `restore`. The agent has the commands, so that an upgrade can correct them.
+    /// Replaces `dump` and `restore` with built-in commands. The agent supplies the commands, so that an upgrade can
+    /// correct them.
     pub database: Option<DatabaseServer>,
 }
 
-/// A server for which aurora has its own dump and restore commands.
+/// A database server for which aurora has built-in dump and restore commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DatabaseServer {
     Postgres,
@@ -59,7 +60,7 @@ impl Backup {
     pub const MODE: &str = "backup";
     /// The variable with the repository's settings.
     pub const VARIABLE: &str = "AURORA_REPOSITORY";
-    /// A run tries at least this often, because a deploy or a reboot can fail a dump.
+    /// Minimum number of attempts per backup run, because a deploy or a reboot can make a dump fail.
     pub const ATTEMPTS: i32 = 6;
     /// The kind of the note about a batch job that last ran on data that has been replaced since.
     pub const DUE_NOTE: &str = "batch_job_due";
@@ -68,7 +69,7 @@ impl Backup {
     /// How often a repository is pruned and checked. A nightly run does it on every seventh night.
     pub const CHECK_INTERVAL: Duration = Duration::from_secs(156 * 3_600);
 
-    /// Whether it stores the output of a command instead of the files.
+    /// Whether the backup stores the output of a command instead of the files.
     pub fn makes_dump(&self) -> bool {
         self.dump.is_some() || self.database.is_some()
     }
@@ -135,12 +136,12 @@ pub struct BackupRecord {
     pub repository: u32,
     /// Whether the files of the last copy included an SQLite database.
     pub has_sqlite: bool,
-    /// Whether one of those could not be copied consistently, and was read like any other file.
+    /// Whether one of the SQLite databases could not be copied consistently, and was read like any other file.
     pub has_unsafe_sqlite: bool,
 }
 
 impl BackupRecord {
-    /// Returns what a log of this feature level can store.
+    /// Returns the record without the parts that a log of this feature level cannot store.
     #[must_use]
     pub fn for_level(mut self, level: u32) -> Self {
         if level < Backup::LINEAGE_LEVEL {
@@ -152,7 +153,8 @@ impl BackupRecord {
         self
     }
 
-    /// Later backups reuse damaged data, and a sample would probably miss it. Only a complete check clears this.
+    /// Marks the repository as damaged until a full check passes. Later backups reuse damaged data, and a sampled check
+    /// would probably miss it.
     pub fn mark_damaged(&mut self) {
         self.fault = Some(BackupFault::Damaged);
         self.checked_at = Some(Timestamp(0));
@@ -257,7 +259,7 @@ impl BackupFault {
     }
 }
 
-/// The state that a restore has given a directory.
+/// The backup from which a data directory was restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct DataOrigin {
     /// The identity of the directory that was backed up, or zero.
@@ -273,9 +275,9 @@ pub struct Incoming {
     pub step: IncomingStep,
     /// The directories that earlier tasks have completed. Any other starts empty.
     pub filled: Vec<String>,
-    /// Where the content of each of those comes from, if the client has said so.
+    /// The backup from which each `filled` directory is restored, if the client has reported it.
     pub origins: BTreeMap<String, DataOrigin>,
-    /// A directory that was set aside, and is installed as the one that is `filled`.
+    /// A directory that was set aside earlier, and is now installed as the `filled` directory.
     pub returning: Option<String>,
     /// The idle instance on the same host from which the `filled` directories are copied before they are installed.
     pub copy_of: Option<SiblingInstance>,
@@ -293,7 +295,7 @@ impl Incoming {
     pub const GENERATION: u64 = 1;
     /// Separates the name of a replaced directory from the time at which it was set aside.
     pub const REPLACED_INFIX: &str = ".before-";
-    /// The format of that time, which is in UTC.
+    /// The format of the UTC timestamp that follows [`Self::REPLACED_INFIX`].
     pub const REPLACED_TIME: &str = "%Y%m%d-%H%M%S";
 
     /// The agent that a move copies from.

@@ -6,7 +6,7 @@ use aurora_base::{format, tagged_struct};
 /// The content of one `Files(...)`, or a part of it: a tar archive with paths relative to the working directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Bundle {
-    /// The file or directory that it creates in the working directory.
+    /// The file or directory that the bundle creates in the working directory.
     pub path: String,
     /// SHA-256 of the archive, as 64 lowercase hexadecimal digits.
     pub digest: String,
@@ -14,9 +14,10 @@ pub struct Bundle {
     pub size: u64,
     /// An absolute path in the task's image, at which `path` appears too.
     pub to: Option<String>,
-    /// Whether the references in its files are filled in when a task starts.
+    /// Whether the bundle's files are templates, whose references are filled in when a task starts.
     pub is_rendered: bool,
-    /// The modification time of its files, in Unix seconds; 0 means the time of unpacking. The scheduler sets it.
+    /// The modification time of the bundle's files, in Unix seconds; 0 means the time of unpacking. The scheduler sets
+    /// this field.
     pub modified_secs: u64,
 }
 
@@ -24,7 +25,7 @@ impl Bundle {
     /// The number of parts into which a large upload is cut. The parts share only directories.
     pub const PARTS_MAX: usize = 32;
 
-    /// Groups a list into its uploads. The parts of an upload are adjacent, and differ only in their content.
+    /// Groups a list of bundles by upload. The parts of an upload are adjacent, and differ only in their content.
     pub fn uploads(all: &[Self]) -> impl Iterator<Item = &[Self]> + Clone {
         all.chunk_by(|a, b| a.path == b.path && a.to == b.to && a.is_rendered == b.is_rendered)
     }

@@ -40,7 +40,7 @@ pub struct CronRun {
     pub outcome: CronOutcome,
     /// Number of instances that were still pending when the next run replaced this one.
     pub unplaced: u32,
-    /// Whether a user has started it as part of a round of backups.
+    /// Whether a user has started this run as part of a round of backups.
     pub is_of_round: bool,
 }
 

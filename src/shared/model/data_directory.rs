@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 /// A directory that outlives the tasks of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DataDirectory {
-    /// Unique in the job; `{{data[NAME]}}` is its path.
+    /// The directory's name, which is unique in the job. `{{data[NAME]}}` expands to the directory's path.
     pub name: String,
     /// The mount point in a container.
     pub path: Option<String>,
-    /// The job of the same role and environment that owns the directory, if it is not this one.
+    /// The job of the same role and environment that owns the directory, if another job owns it.
     pub of: Option<String>,
-    /// Instead of `path`.
+    /// The path in the sandbox that leads into the directory. Set instead of `path`.
     pub link: Option<DataLink>,
 }
 
 impl DataDirectory {
-    /// Takes the arguments of `Data`. An absolute `path` is a mount point, and any other a link.
+    /// Takes the arguments of `Data`. An absolute `path` is a mount point, and any other path is a link.
     pub fn new(name: String, path: Option<String>, of: Option<String>) -> Self {
         let (path, link) = match path {
             Some(path) if !path.starts_with('/') => (None, Some(DataLink::parse(&path))),
@@ -43,7 +43,7 @@ impl DataDirectory {
         shared.unwrap_or("persistent".to_owned()) + &place.unwrap_or_default()
     }
 
-    /// Whether it holds the working directory and `HOME`, as with `Data(NAME, '.')`.
+    /// Whether this data directory holds the working directory and `HOME`, as with `Data(NAME, '.')`.
     pub fn is_workdir(&self) -> bool {
         self.link.as_ref().is_some_and(DataLink::is_workdir)
     }
@@ -60,7 +60,8 @@ impl DataDirectory {
 pub struct DataLink {
     /// Relative to the sandbox.
     pub path: String,
-    /// Whether it points to the file of the same name in the directory. SQLite keeps its journal beside that file.
+    /// Whether the link points to the file of the same name in the data directory. SQLite keeps its journal beside that
+    /// file.
     pub is_file: bool,
 }
 

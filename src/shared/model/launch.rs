@@ -49,7 +49,7 @@ pub struct LaunchOrder {
     pub is_secondary: bool,
     /// Whether an update has yet to accept its version. Its HTTP ports must then answer without an error.
     pub is_on_trial: bool,
-    /// Whether its update has stopped a version that worked, so that no instance serves.
+    /// Whether the task's update has stopped a working version, so that no instance is serving.
     pub is_outage: bool,
     /// What the agent checks in each data directory, by name. Empty for an agent that cannot.
     pub data_claims: BTreeMap<String, crate::DataClaim>,
@@ -123,7 +123,7 @@ pub struct TaskReport {
     pub generations: BTreeMap<u64, u64>,
     /// In the terminal report of a backup, its result, by the identity of the directory.
     pub backups: BTreeMap<u64, crate::BackupRecord>,
-    /// What a visitor would get from a running task's first HTTP port.
+    /// The response that a visitor would get from a running task's first HTTP port.
     pub visit: Option<crate::Visit>,
 }
 

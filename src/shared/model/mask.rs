@@ -11,7 +11,7 @@ const REPLACEMENT: &[u8] = aurora_base::secret::HIDDEN.as_bytes();
 const PIECE_BYTES_MAX: usize = 32;
 /// Anything shorter occurs by chance, and is masked only as a complete piece and a whole word.
 const MATCH_BYTES_MIN: usize = 4;
-/// Anything shorter, as in `WORKERS=2`, is not masked: that would garble the text, and reveal the value all the same.
+/// Shorter values, as in `WORKERS=2`, are not masked: masking would garble the text, and still reveal the value.
 const PIECE_BYTES_MIN: usize = 3;
 /// A shorter path of a URL, such as `/api/v1`, holds no token, and occurs in other text too.
 const PATH_BYTES_MIN: usize = 12;
@@ -129,7 +129,7 @@ fn url_password(value: &str) -> Option<&str> {
     Some(authority.rsplit_once('@')?.0.split_once(':')?.1)
 }
 
-/// A request for a secret URL, such as that of a webhook, has only its path.
+/// Returns the path of a secret URL, such as a webhook's. A request for the URL contains only the path.
 fn url_path(value: &str) -> Option<&str> {
     let rest = value
         .strip_prefix("https://")

@@ -83,7 +83,7 @@ pub enum ProblemKind {
     MemberDown,
     /// Other hosts cannot connect to the address of a running scheduler.
     AddressUnreachable,
-    /// No agent is connected, and one was rejected.
+    /// No agent is connected, and an agent was rejected.
     NoAgent,
     /// The agent of a host is disconnected.
     HostDown,
@@ -121,7 +121,7 @@ pub enum ProblemKind {
     DataBackup,
     /// A service has written a database outside its data directories.
     DatabaseNotPersistent,
-    /// A service has written other files there while it served.
+    /// A service has written other files outside its data directories while serving.
     FilesNotPersistent,
     /// Tasks of a job, or processes within them, keep failing.
     CrashLoop,
@@ -129,7 +129,7 @@ pub enum ProblemKind {
     InstancesMissing,
     /// A service fails its HTTP requests.
     RequestsFailing,
-    /// A service answers requests that had worked with a 4xx status.
+    /// A service returns a 4xx status for requests that used to succeed.
     RequestsRejected,
     /// All instances of a service run on one host, although others have room.
     NotSpread,

@@ -9,9 +9,9 @@ use std::hash::{DefaultHasher, Hasher};
 use std::ops::AddAssign;
 use std::time::Duration;
 
-/// The number of requests that a host remembers for one port.
+/// The number of distinct requests that a host remembers for one port.
 const KNOWN_MAX: usize = 4_096;
-/// It always counts, so that a site that breaks with a reboot is noticed.
+/// The home page always counts, even without an earlier success, so that a site that breaks after a reboot is detected.
 const HOME_PAGE: &[u8] = b"GET /";
 
 /// How a request has ended.
@@ -23,7 +23,7 @@ pub enum RequestEnd {
     Truncated(u16),
     /// The task closed the connection without a response.
     Closed,
-    /// The client has left, and no response has begun within [`Traffic::DELAY`].
+    /// The client has disconnected, and no response has begun within [`Traffic::DELAY`].
     GivenUp,
 }
 
@@ -38,20 +38,20 @@ impl RequestEnd {
     }
 }
 
-/// The requests that count.
+/// The outcomes of the requests that count toward a service's health.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outcomes {
     /// Complete responses with a status below 400.
     pub succeeded: u64,
     /// Responses with a status of 500 or more, except 501 and 505.
     pub errors: u64,
-    /// Those among them with status 503, which a site in maintenance sends on purpose.
+    /// The `errors` with status 503, which a site in maintenance sends on purpose.
     pub unavailable: u64,
     /// Requests whose connection the task closed before the end of the response.
     pub broken: u64,
-    /// Requests that their clients gave up.
+    /// Requests that their clients abandoned.
     pub given_up: u64,
-    /// Responses with a 4xx status, from the second in a row.
+    /// The 4xx responses to requests that have succeeded before, from the second in a row.
     pub rejected: u64,
     /// Errors and broken responses of requests that are not known to have succeeded. They are not in the total, and
     /// only keep a problem open: a host that has rebooted no longer knows the pages that are broken.
@@ -84,7 +84,7 @@ impl AddAssign for Outcomes {
     }
 }
 
-/// The requests that have succeeded on one port. It holds only hashes, and a new one replaces that in its slot.
+/// The requests that have succeeded on one port. Stores only hashes, and a new hash replaces the old hash in its slot.
 #[derive(Clone, Debug, Default)]
 pub struct KnownRequests {
     /// Empty until the first success.
@@ -95,16 +95,16 @@ pub struct KnownRequests {
 struct Slot {
     /// Zero if the slot is unused.
     fingerprint: u32,
-    /// A bit for each of the last eight successes, set if it was delayed. Clients give up long polls and slow reports
-    /// without any fault.
+    /// A bit for each of the last eight successes, set if that response was delayed. Clients abandon long polls and
+    /// slow reports even if the service works.
     slow_successes: u8,
-    /// Whether it has got a 4xx status since its last success. A single one is a mistyped password or the like.
+    /// Whether the request has had a 4xx status since its last success. A single 4xx may just be a mistyped password.
     was_rejected: bool,
 }
 
 impl KnownRequests {
-    /// Returns what a request counts as, and remembers a success. `request` is the method and the path, and `waited`
-    /// the time until the response began.
+    /// Classifies a request, and remembers a success. `request` is the method and the path, and `waited` the time until
+    /// the response began.
     pub fn classify(&mut self, request: &[u8], end: RequestEnd, waited: Duration) -> Outcomes {
         let mut hasher = DefaultHasher::new();
         hasher.write(request);

@@ -304,7 +304,8 @@ impl RuntimeConfig {
         self.isolation.as_ref().map_or(&[], |it| &it.paths)
     }
 
-    /// Whether the job has one of the defaults of the short form, none of which a job of Apache Aurora has.
+    /// Whether the job has a default that only the short form of job files sets. No job of Apache Aurora has such a
+    /// default.
     pub fn is_short_form(&self) -> bool {
         self.has_no_new_privileges
             || self.image_process.is_some()
@@ -385,7 +386,7 @@ impl RuntimeConfig {
         own.filter_map(|it| Some((&it.name, it.link.as_ref()?)))
     }
 
-    /// Whether the job says that a path may be lost with its task.
+    /// Whether the job declares that a path may be lost with its task.
     pub fn is_disposable(&self, path: &Path) -> bool {
         let in_home = path.strip_prefix(crate::workdir::TILDE).unwrap_or(path);
         let mut all = self.disposable.iter();
@@ -484,7 +485,7 @@ impl RuntimeConfig {
         self.expose.iter().find(|it| it.speaks_http())
     }
 
-    /// The number of [`Self::site`].
+    /// The port number of [`Self::site`].
     pub fn domain_port(&self) -> Option<u16> {
         self.site().map(|it| it.port)
     }
@@ -645,14 +646,14 @@ impl ExposedPort {
         Self::OF_DATABASES.contains(&self.target.unwrap_or(self.port))
     }
 
-    /// Returns the `Expose` of a job file with this meaning, for advice that changes one field.
+    /// Formats the port as a job file's `Expose(...)`, for advice that changes one field.
     pub fn to_job_file(&self) -> String {
         let mut fields = vec![format!("'{}', {}", self.name, self.port)];
         fields.extend(self.target.map(|it| format!("target={it}")));
         match &self.check {
             Some(check) => fields.push(format!("check={check:?}")),
             None if self.is_http => fields.push("http=True".to_owned()),
-            // Newer editions would take this name for the protocol.
+            // Newer editions would infer the protocol from the port name `http`.
             None if self.name == "http" => fields.push("http=False".to_owned()),
             None => {}
         }
@@ -682,9 +683,9 @@ impl ExposedPort {
 /// What happens to the forwarded connections of a task that is being stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopMode {
-    /// Its replacement is serving, so the stop waits for transfers that are still moving.
+    /// The task's replacement is serving, so the stop waits for transfers that are making progress.
     FinishTransfers,
-    /// Its replacement is waiting for it, so its idle connections and streams are closed after the drain.
+    /// The task's replacement is waiting for the stop, so idle connections and streams are closed after the drain.
     CloseConnections,
 }
 

@@ -284,11 +284,11 @@ impl ScheduledTask {
     }
 
     /// Whether this task of a service has exited with status 0 after some work, as a queue's worker does to free its
-    /// memory. That is no failure.
+    /// memory. Such an exit is not a failure.
     ///
-    /// COMPAT: for a job of Apache Aurora, every exit of a service is one.
+    /// COMPAT: for a job of Apache Aurora, every exit of a service is a failure.
     pub fn is_clean_service_exit(&self) -> bool {
-        // Ten seconds, less the difference between the delays of the two reports.
+        // Ten seconds, minus a tolerance for the different delays of the start and exit reports.
         const RUN_TIME_MIN: Duration = Duration::from_millis(9_500);
         self.status == ScheduleStatus::Finished
             && self.config.is_service

@@ -10,17 +10,17 @@ pub enum TaskKind {
     Regular,
     /// Makes a backup, as an instance of a backup job.
     Backup,
-    /// Finishes once its host has the job's build.
+    /// Finishes once its host has the job's build result.
     Build,
-    /// Shows that its host has the user, the image and the files of a job without a build.
+    /// Checks that its host has the user, the image and the files of a job without a build.
     Probe,
-    /// Hosts the command of `aurora run`.
+    /// Runs the command of `aurora run`.
     Run,
-    /// Hosts a command that works on the new directories of a restore.
+    /// Runs a command that works on the new directories of a restore.
     RestoreRun,
-    /// Like `RestoreRun`, beside the job's processes.
+    /// Like `RestoreRun`, but the job's processes run too.
     RestoreServe,
-    /// Replaces an instance's directories with the new ones of a restore.
+    /// Replaces an instance's directories with the restored directories.
     RestoreInstall,
     /// Copies an instance's directories from another host, and installs them.
     Move,
@@ -44,7 +44,7 @@ impl TaskKind {
         )
     }
 
-    /// The word for a temporary task in listings.
+    /// The label of a temporary task in listings.
     pub fn label(self) -> Option<&'static str> {
         match self {
             Self::Regular | Self::Backup => None,

@@ -7,14 +7,14 @@ use aurora_base::{tagged_enum, tagged_struct};
 use std::ops::AddAssign;
 use std::time::Duration;
 
-/// What became of a number of requests.
+/// Counts of HTTP requests by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// All responses, whatever their status.
     pub responses: u64,
     /// The responses with a status of 500 or more.
     pub errors: u64,
-    /// Those among them with status 503, which a site in maintenance sends on purpose.
+    /// The `errors` with status 503, which a site in maintenance sends on purpose.
     pub unavailable: u64,
     /// Requests after which the task closed the connection at once, or for which no task was available.
     pub unanswered: u64,
@@ -22,27 +22,27 @@ pub struct Traffic {
     pub redirects: u64,
     /// The responses with a 4xx status.
     pub client_errors: u64,
-    /// Those among them with status 400, 403 or 404. COMPAT: only a scheduler of 0.8.0 reads it.
+    /// The `client_errors` with status 400, 403 or 404. COMPAT: only a scheduler of 0.8.0 reads this field.
     pub misses: u64,
     /// Requests that have waited for [`Self::DELAY`], whether or not they have ended since.
     pub delayed: u64,
-    /// Delayed requests that their clients gave up within [`Self::PATIENCE`].
+    /// Delayed requests that their clients abandoned within [`Self::PATIENCE`].
     pub abandoned: u64,
-    /// Those that their clients gave up later.
+    /// Delayed requests that their clients abandoned after [`Self::PATIENCE`].
     pub expired: u64,
     /// Delayed requests that the task closed without a response.
     pub dropped: u64,
     /// Responses with a status below 400 whose connection the task closed in the body.
     pub truncated: u64,
     pub durations: Durations,
-    /// The requests that count as evidence. `None` from a host before release 0.9.0.
+    /// The requests that count toward the service's health. `None` from a host before release 0.9.0.
     pub classified: Option<Outcomes>,
 }
 
 impl Traffic {
     /// A request that waits this long for its response to begin is delayed.
     pub const DELAY: Duration = Duration::from_secs(2);
-    /// A client that makes long polls waits longer than this.
+    /// A long-polling client waits longer than this before it gives up.
     pub const PATIENCE: Duration = Duration::from_secs(15);
     /// The status of a site that is starting, overloaded or in maintenance.
     pub const UNAVAILABLE: u16 = 503;
@@ -60,7 +60,8 @@ impl Traffic {
         }
     }
 
-    /// Returns the requests that count as evidence. An older host remembers no paths, so all its errors count.
+    /// Returns the requests that count toward the service's health. An older host remembers no paths, so all its errors
+    /// count.
     pub fn outcomes(&self) -> Outcomes {
         self.classified.unwrap_or(Outcomes {
             succeeded: self.successes().saturating_sub(self.client_errors),
@@ -119,12 +120,13 @@ impl AddAssign for Traffic {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Durations {
     pub sum_micros: u64,
-    /// The number of responses up to each of [`Self::BOUNDS_MS`], and then that of the slower ones. Not cumulative.
+    /// The number of responses in each bucket of [`Self::BOUNDS_MS`], followed by the number of slower responses. Not
+    /// cumulative.
     pub buckets: [u64; Self::BOUNDS_MS.len() + 1],
 }
 
 impl Durations {
-    /// Hosts of different releases must agree on them. One is [`Traffic::DELAY`].
+    /// The upper bounds of the buckets, which must be the same in all releases. One bound equals [`Traffic::DELAY`].
     pub const BOUNDS_MS: [u64; 11] = [5, 10, 25, 50, 100, 250, 500, 1_000, 2_000, 5_000, 10_000];
 
     pub fn record(&mut self, duration: Duration, responses: u64) {
@@ -178,7 +180,7 @@ pub enum Symptom {
     Delayed,
     /// A 4xx status.
     Miss,
-    /// COMPAT: only a host of 0.8.0 reports it.
+    /// A redirect. COMPAT: only a host of release 0.8.0 reports this symptom.
     Redirect,
 }
 
@@ -188,9 +190,9 @@ pub struct RequestExample {
     pub symptom: Symptom,
     /// The method and the path, without the query.
     pub request: String,
-    /// Zero without a response.
+    /// The HTTP status; zero without a response.
     pub status: u16,
-    /// Zero from a host before release 0.9.0.
+    /// The number of such requests; zero from a host before release 0.9.0.
     pub count: u64,
 }
 
@@ -219,7 +221,7 @@ impl RequestExample {
         (self.symptom, self.status, &self.request) == (other.symptom, other.status, &other.request)
     }
 
-    /// Adds it to a list with the most frequent first. In a full list, it replaces the last.
+    /// Adds this example to a list that is sorted by descending frequency. In a full list, replaces the last entry.
     pub fn add_to(self, list: &mut Vec<Self>) {
         if let Some(same) = list.iter_mut().find(|it| it.is_like(&self)) {
             same.count = same.count.saturating_add(self.count);
@@ -231,7 +233,7 @@ impl RequestExample {
     }
 }
 
-/// The latest requests that one host has forwarded to a task behind a watched port.
+/// The latest requests that one host has forwarded to a task whose port an update is watching.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskTraffic {
     pub task: TaskId,
@@ -241,12 +243,13 @@ pub struct TaskTraffic {
     /// All requests to the task so far. Empty before release 0.8.0.
     pub total: Traffic,
     pub examples: Vec<RequestExample>,
-    /// Whether the task has sent a response since the port became watched.
+    /// Whether the task has sent a response since the update began to watch the port.
     pub has_responded: bool,
 }
 
 impl TaskTraffic {
-    /// An agent repeats unchanged counts at this interval, so that a host that is cut off differs from an idle one.
+    /// An agent repeats unchanged counts at this interval, so that a disconnected host can be distinguished from an
+    /// idle host.
     pub const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 }
 
@@ -258,26 +261,27 @@ pub struct PortTraffic {
     /// `None` for requests that reached no task.
     pub task: Option<TaskId>,
     pub traffic: Traffic,
-    /// Those that have failed most often.
+    /// The requests that have failed most often.
     pub examples: Vec<RequestExample>,
 }
 
-/// What a visitor would get from a task, according to its first successful readiness probe.
+/// The response that a visitor would get from a task, according to its first successful readiness probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Visit {
     /// The status after the redirects within the site.
     pub status: u16,
-    /// Whether those never end, or lead to an address that visitors cannot reach.
+    /// Whether the redirects form a loop, or lead to an address that visitors cannot reach.
     pub is_loop: bool,
 }
 
 impl Visit {
-    /// Whether a site is unusable, without a comparison to its last version. 404 is normal for an API.
+    /// Whether the response shows a misconfigured site, even without a comparison to the previous version. 404 is
+    /// normal for an API.
     pub fn is_never_meant(self) -> bool {
         self.is_loop || self.status == 400
     }
 
-    /// Whether visitors get no page. A login or a rate limit is no failure.
+    /// Whether visitors get no page. A required login or a rate limit is not a failure.
     pub fn has_failed(self) -> bool {
         self.is_loop || matches!(self.status, 400 | 403 | 404 | 500..)
     }

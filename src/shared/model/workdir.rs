@@ -2,11 +2,12 @@
 
 /// Where a task without an image sees its sandbox.
 pub const HOST_MOUNT: &str = "/aurora-task";
-/// The same in an image.
+/// Where a task with an image sees its sandbox.
 pub const IMAGE_MOUNT: &str = "/mnt/mesos";
 /// The name of `HOME` in the sandbox.
 pub const HOME: &str = "home";
-/// The name of the working directory in the sandbox of a task without an image, and in the data that keeps it.
+/// The name of the working directory in the sandbox of a task without an image, and in a data directory that stores the
+/// working directory.
 pub const APP: &str = "app";
 /// Stands for `HOME` in the paths that users write and read.
 pub const TILDE: &str = "~";

@@ -319,7 +319,8 @@ pub fn update(path: &Path, key: &SecretKey) -> Result<(), KeyError> {
     }
 }
 
-/// The directory within a log directory that has its keys, if they cannot be next to it, as with a mount point.
+/// The subdirectory of a log directory that holds the keys if they cannot be stored next to the log directory, as with
+/// a mount point.
 pub const LOG_KEYS_DIRECTORY: &str = "keys";
 
 /// Returns the path next to which the keys and other small files of the log in `log` are stored.

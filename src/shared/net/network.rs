@@ -75,7 +75,7 @@ pub fn default_source_addresses() -> Vec<IpAddr> {
         socket.connect((destination, 9)).ok()?;
         Some(socket.local_addr().ok()?.ip())
     };
-    // Addresses for documentation, which only the default route covers.
+    // These addresses are reserved for documentation, so only the default route covers them.
     let v4 = Ipv4Addr::new(198, 51, 100, 1);
     let v6 = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
     let mut addresses = Vec::new();

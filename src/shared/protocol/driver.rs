@@ -123,7 +123,7 @@ pub enum DriverEvent {
         /// The previous ID, if any. It is no longer usable, and all its tasks were terminated with it.
         instead_of: Option<String>,
     },
-    /// The requests to some jobs have been judged.
+    /// Reports, for some jobs, which version's HTTP requests are failing.
     FailingVersions(crate::usage::FailingVersions),
     /// A host has measured its memory.
     Memory { agent: AgentId, memory: HostMemory },

@@ -15,8 +15,8 @@ pub struct Housekeeping {
     pub executor_flags: String,
     /// The last runs of jobs, whose sandboxes do not expire. An agent gets only its own.
     pub last_runs: BTreeMap<AgentId, BTreeSet<TaskId>>,
-    /// The deployed jobs that have a build, as `ROLE/ENVIRONMENT/NAME`. A job that leaves this set was removed.
-    /// `None` if there are more than [`Self::BUILT_JOBS_MAX`].
+    /// The deployed jobs that have a build, as `ROLE/ENVIRONMENT/NAME`. A job that disappears from this set was
+    /// removed. `None` if there are more than [`Self::BUILT_JOBS_MAX`].
     pub built_jobs: Option<BTreeSet<String>>,
 }
 
@@ -44,7 +44,7 @@ impl Housekeeping {
         }
     }
 
-    /// Whether the two differ at most in `last_runs`.
+    /// Whether the two values differ at most in `last_runs`.
     pub fn has_same_shared_part(&self, other: &Self) -> bool {
         let nobody = AgentId::new("");
         self.for_agent(&nobody) == other.for_agent(&nobody)

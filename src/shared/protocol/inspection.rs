@@ -6,7 +6,7 @@ use std::io::Read;
 
 pub use crate::timeouts::DATABASE_SEARCH as SEARCH_TIMEOUT;
 
-/// Maximum number of tasks in one call. Their paths must fit into one response.
+/// Maximum number of tasks in one call. The paths reported for all tasks must fit into one response.
 pub const TASKS_PER_CALL: usize = 400;
 
 /// Maximum number of paths that are reported for one task.
@@ -18,22 +18,22 @@ pub const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
 /// The kind of the note on a database outside a data directory.
 pub const DATABASE_NOTE: &str = "database_not_persistent";
 
-/// The kind of the note on other such files, if there is no [`Findings::database`] among them.
+/// The kind of the note on other files outside a data directory, if there is no [`Findings::database`] among them.
 pub const FILES_NOTE: &str = "files_not_persistent";
 
-/// The kind of the note on ports that a job does not declare, and that nothing therefore closes.
+/// The kind of the note on ports that a job does not declare, and that the firewall therefore leaves open.
 pub const PORTS_NOTE: &str = "port_not_declared";
 
-/// The kind of the note on a search for such files that was cut short.
+/// The kind of the note on an incomplete search for files outside data directories.
 pub const INCOMPLETE_NOTE: &str = "files_not_checked";
 
 /// The kind of the note on files of a kept working directory that both the program and a release have changed.
 pub const CONFLICT_NOTE: &str = "release_conflict";
 
-/// Maximum number of such files that are named for one task.
+/// Maximum number of conflicting files that are reported for one task.
 pub const CONFLICTS_PER_TASK: usize = 100;
 
-/// The endings of the files that SQLite keeps beside a database.
+/// The name suffixes of the files that SQLite keeps beside a database.
 pub const SQLITE_JOURNALS: [&str; 3] = ["-wal", "-shm", "-journal"];
 
 /// Whether a file has the header of an SQLite database.
@@ -57,9 +57,9 @@ fn read_header(file: impl Read) -> Option<Vec<u8>> {
 pub enum InspectionScope {
     /// Databases and replaced libraries.
     All,
-    /// For tasks that are about to stop, whose libraries no longer matter.
+    /// Only databases. For tasks that are about to stop, whose libraries no longer matter.
     Databases,
-    /// In release 0.8.0, these replaced the two above. The results are [`FindingsV2`].
+    /// In release 0.8.0, this scope and the next replaced `All` and `Databases`. The results are [`FindingsV2`].
     FilesAndLibrariesV2,
     FilesV2,
     /// Since release 0.9.0. The results are [`Findings`].
@@ -75,7 +75,7 @@ impl InspectionScope {
         )
     }
 
-    /// The scopes to try in turn, until an agent knows one.
+    /// The scopes to try in turn, until the agent supports one of them.
     pub fn with_fallbacks(self) -> [Self; 3] {
         if self.has_libraries() {
             [
@@ -107,7 +107,7 @@ impl InspectionScope {
 pub struct InspectionCall {
     /// The task IDs, in the order of their inspection.
     pub tasks: Vec<String>,
-    /// Applies to all of them.
+    /// What to look for in each of the tasks.
     pub scope: InspectionScope,
 }
 
@@ -116,23 +116,25 @@ pub struct InspectionCall {
 pub struct Findings {
     /// The task ID.
     pub task: String,
-    /// What the task has written, and its successor will not have. Databases come first.
+    /// The paths that the task has written, and that are lost when the task is replaced. Databases come first.
     pub unkept: Vec<Unkept>,
-    /// One such path that it has written after its start-up, so that a new task would not create it again.
+    /// A path outside the data directories that the task has written after its start-up, which a new task would not
+    /// recreate.
     pub written_while_serving: Option<String>,
     /// A library or program of the host that was replaced after the task loaded it.
     pub replaced_library: Option<String>,
-    /// The TCP ports that it has opened to other machines, and that its job does not declare.
+    /// The TCP ports that the task has opened to other machines, and that its job does not declare.
     pub undeclared_ports: Vec<u16>,
     /// Whether the search for `unkept` reached a limit before it had seen everything.
     pub is_incomplete: bool,
-    /// A program that it runs, or one of its `paths`, that the host no longer has.
+    /// A program that the task runs, or one of the job's `paths`, that the host no longer has.
     pub missing_path: Option<String>,
-    /// The top-level directories that belong to its build, if it has `unkept` files.
+    /// The top-level directories that belong to the task's build. Set only if the task has `unkept` files.
     pub build_directories: Vec<String>,
-    /// The first files of its kept working directory of which the program's version stays in place of the release's.
+    /// The first files in the task's kept working directory for which the program's version was kept instead of the
+    /// release's.
     pub conflicts: Vec<String>,
-    /// The number of all such files.
+    /// The total number of conflicts, including those that `conflicts` omits.
     pub conflict_count: usize,
 }
 
@@ -146,19 +148,19 @@ impl Findings {
         )
     }
 
-    /// Whether a kept working directory would cover a path that the task has written.
+    /// Whether a kept working directory would preserve a path that the task has written.
     pub fn is_keepable(&self, path: &str) -> bool {
         let path = std::path::Path::new(path);
         path.is_relative() && !self.build_directories.iter().any(|it| path.starts_with(it))
     }
 
-    /// Returns what is most likely its users' data.
+    /// Returns the path that most likely holds the data of the service's users.
     pub fn user_data(&self) -> Option<&String> {
         self.database().or(self.written_while_serving.as_ref())
     }
 }
 
-/// A place outside the data directories to which a task has written.
+/// A path outside the data directories to which a task has written.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Unkept {
     pub kind: UnkeptKind,
@@ -166,16 +168,16 @@ pub struct Unkept {
     pub path: String,
 }
 
-/// What a task has written, in the order of importance.
+/// The kinds of path that a task has written, most important first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum UnkeptKind {
     /// A SQLite database.
     Database,
     /// The directory of a database server.
     ServerDatabase,
-    /// A top-level directory that has nothing from the deploy, or the outermost such directory in an image.
+    /// A top-level directory without deployed files, or the outermost such directory in an image.
     Directory,
-    /// The common parent of the files in any other top-level directory.
+    /// The common parent of the written files in a top-level directory that also has deployed files.
     MixedDirectory,
     File,
 }
@@ -220,7 +222,7 @@ impl From<FindingsV2> for Findings {
 pub struct Inspection {
     /// The task ID.
     pub task: String,
-    /// A SQLite database that the task has written, and that its successor will not have.
+    /// A SQLite database that the task has written, and that is lost when the task is replaced.
     pub database: Option<String>,
     /// A library or program of the host that was replaced after the task loaded it.
     pub replaced_library: Option<String>,

@@ -26,7 +26,7 @@ pub struct RouteTable {
     pub hosts: Vec<Peer>,
     /// The ports of jobs without tasks, which no other program may take.
     pub kept_ports: BTreeMap<u16, KeptPort>,
-    /// The stopping tasks whose connections need more than the drain.
+    /// The stopping tasks whose connections need special handling after the usual drain.
     pub stops: BTreeMap<TaskId, StopMode>,
 }
 

@@ -57,7 +57,7 @@ pub struct UsageReport {
     pub requests: Vec<PortTraffic>,
 }
 
-/// For some jobs, the version that has failed its requests since a deploy, if there is one.
+/// For some jobs, the version whose HTTP requests have been failing since its deploy, if any.
 pub type FailingVersions = BTreeMap<JobKey, Option<u32>>;
 
 /// What is wrong with the certificate of a domain.
@@ -104,9 +104,9 @@ pub struct DiskSpace {
     /// The total size.
     pub total_bytes: u64,
     pub free_inodes: u64,
-    /// Zero if the file system has no such limit, and before release 0.8.0.
+    /// Zero if the file system has no limit on inodes, and before release 0.8.0.
     pub total_inodes: u64,
-    /// The task that takes the most of the space or of the inodes, whichever are scarcer.
+    /// The task that uses the most disk space or the most inodes, whichever resource is scarcer.
     pub largest_task: Option<TaskFiles>,
 }
 
@@ -125,9 +125,9 @@ impl DiskSpace {
         inodes.saturating_mul(each.unwrap_or(0))
     }
 
-    /// The free inodes in [those units](Self::inode_bytes).
+    /// The free inodes, converted to bytes by [`Self::inode_bytes`].
     pub fn free_inode_bytes(&self) -> u64 {
-        // Some file systems report no limit, and others an arbitrary huge one.
+        // Some file systems report no inode limit, and others an arbitrary huge limit.
         if self.inode_bytes(1) == 0 {
             return self.total_bytes;
         }
@@ -139,12 +139,12 @@ impl DiskSpace {
         self.free_inode_bytes() < self.free_bytes
     }
 
-    /// What is free of the scarcer of the two.
+    /// Returns the free space, or the free inodes converted to bytes, whichever is lower.
     pub fn scarcest_bytes(&self) -> u64 {
         self.free_bytes.min(self.free_inode_bytes())
     }
 
-    /// The amount below which the disk is low: a tenth of its size, and at most [`DISK_LOW_BYTES`].
+    /// The free space below which the disk is low: a tenth of its size, and at most [`DISK_LOW_BYTES`].
     pub fn low_bytes(&self) -> u64 {
         (self.total_bytes / 10).min(DISK_LOW_BYTES)
     }
@@ -173,9 +173,9 @@ pub struct TaskSample {
     /// Why the last probe failed, while the task is starting or not ready. It may quote the task.
     pub last_probe: Option<String>,
     pub build: Option<BuildIdentity>,
-    /// A database that it has written outside its data directories. Release 0.8.0 also sends other files here.
+    /// A database that the task has written outside its data directories. Release 0.8.0 also sends other files here.
     pub database: Option<String>,
-    /// Without a database, another path there that it has written while serving.
+    /// If there is no `database`, another path outside the data directories that the task has written while serving.
     pub written_file: Option<String>,
 }
 

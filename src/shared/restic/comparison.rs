@@ -1,4 +1,4 @@
-//! Compares two snapshots, and records that one has passed a comparison.
+//! Compares two snapshots, and records that a snapshot has passed a comparison.
 //!
 //! That record is a small snapshot of its own. `restic tag` would need an exclusive lock and the right to delete.
 
@@ -8,15 +8,15 @@ use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::io;
 
-/// A line of `restic diff --json`. The last one has statistics instead of a path.
+/// A line of `restic diff --json`. The last line has statistics instead of a path.
 #[derive(Deserialize)]
 struct Difference {
     path: Option<String>,
 }
 
 impl Restic {
-    /// Returns the paths whose content or attributes differ, or that only one snapshot has. Those of directories end
-    /// with a slash. Writes nothing.
+    /// Returns the paths whose content or attributes differ, or that only one snapshot has. The paths of directories
+    /// end with a slash. Writes nothing.
     ///
     /// # Errors
     ///

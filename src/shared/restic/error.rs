@@ -3,16 +3,17 @@
 use aurora_model::BackupFault;
 use std::io;
 
-/// A failure, and restic's own words for it.
+/// A failure of restic, with restic's own error message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}. {}\n{detail}", fault.cause(), fault.remedy())]
 pub struct Error {
     pub fault: BackupFault,
-    /// May name the repository and files, so it is only for those who may read them.
+    /// Restic's message. It may name the repository and files, so show it only to callers who may read them.
     pub detail: String,
 }
 
-/// Restic has no exit codes for these before 0.17, and none for the backends' errors. The first match counts.
+/// Error phrases by fault. Restic has no exit codes for these faults before 0.17, and none for backend errors. The
+/// first match counts.
 const PHRASES: [(BackupFault, &[&str]); 5] = [
     (
         BackupFault::WrongPassword,
@@ -61,8 +62,8 @@ const PHRASES: [(BackupFault, &[&str]); 5] = [
     ),
 ];
 
-/// How the backends say that a repository's `config` file is absent. Restic asks "Is there a repository at the
-/// following location?" after any other error too.
+/// The phrases with which backends report that a repository's `config` file is absent. Restic prints "Is there a
+/// repository at the following location?" after any other error too.
 const ABSENCE: [&str; 8] = [
     "no such file or directory",
     "does not exist",
@@ -74,7 +75,7 @@ const ABSENCE: [&str; 8] = [
     "statuscode=404",
 ];
 
-/// What restic says about data that it has received, but cannot use.
+/// The phrases with which restic reports data that it has downloaded, but cannot use.
 const CORRUPTION: [&str; 8] = [
     "ID does not match",
     "ciphertext verification failed",
@@ -86,15 +87,15 @@ const CORRUPTION: [&str; 8] = [
     "unexpected pack id",
 ];
 
-/// Whether a line of restic's output proves damage. Its summary does not: a check says "repository contains errors"
-/// after a failed download too.
+/// Whether a line of restic's output proves damage. Restic's summary does not: a check prints "repository contains
+/// errors" after a failed download too.
 pub(crate) fn proves_damage(line: &str) -> bool {
     let is_missing_pack = line.starts_with("pack ") && line.ends_with(": does not exist");
     is_missing_pack || CORRUPTION.iter().any(|it| line.contains(it))
 }
 
 impl Error {
-    /// Refines the failure to read a snapshot that the repository lists.
+    /// Refines the fault of a failure to read a snapshot that the repository lists, which may indicate damage.
     pub(crate) fn or_damage(mut self) -> Self {
         let is_corrupt = self.fault == BackupFault::Other && self.detail.lines().any(proves_damage);
         if is_corrupt || self.reports_absence() {
@@ -117,7 +118,7 @@ impl Error {
     }
 
     pub(crate) fn from_output(stderr: String, default: BackupFault) -> Self {
-        // The user chooses the words in paths and addresses.
+        // Ignore paths and URLs, whose words the user has chosen and could match a phrase.
         let words = stderr.split_whitespace().filter(|it| !it.contains('/'));
         let text = Vec::from_iter(words).join(" ").to_lowercase();
         let found = PHRASES

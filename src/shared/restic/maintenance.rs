@@ -1,4 +1,4 @@
-//! What follows each backup: old copies expire, and now and then the repository is checked and pruned.
+//! Repository maintenance after each backup: expires old snapshots, and periodically checks and prunes the repository.
 //!
 //! Restic's own `forget --keep-daily` cannot tell good copies from others, so the policy is applied here.
 
@@ -10,27 +10,29 @@ use jiff::civil::Date;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// All copies of this period are kept, so that a backup right after a mistake does not replace that day's good one.
+/// All snapshots of this recent period are kept, so that a backup right after a mistake does not replace that day's
+/// good snapshot.
 const RECENT: Duration = Duration::from_secs(24 * 3_600);
 
-/// What a snapshot is to the backup that maintains the repository.
+/// How the retention policy treats a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It is never deleted.
+    /// A snapshot of another backup, which is never deleted.
     Foreign,
     Good,
-    /// It may be better than nothing, but never takes the place of a good one.
+    /// An inconsistent snapshot may be better than nothing, but never replaces a good snapshot.
     Inconsistent,
     /// A by-product of a backup.
     Unneeded,
 }
 
 impl Restic {
-    /// Notes the result in `record`. Only a damaged repository is a fault of the backup, whose copy is already saved.
+    /// Maintains the repository, and stores the result in `record`. The snapshot is already saved, so only a damaged
+    /// repository counts as a fault of the backup.
     ///
     /// # Errors
     ///
-    /// Returns the failure that it has noted.
+    /// Returns the failure that was stored in `record`.
     pub fn maintain(
         &self,
         keep: Retention,
@@ -39,7 +41,7 @@ impl Restic {
     ) -> Result<(), Error> {
         let (now, may_delete) = (clock::wall(), keep != Retention::default());
         let mut result = Ok(());
-        // Later copies reuse damaged data, so the earlier ones may be the last that can be restored.
+        // Later snapshots reuse damaged data, so the earlier snapshots may be the last that can be restored.
         if may_delete && !record.is_damaged() {
             result = self
                 .list()
@@ -99,7 +101,7 @@ fn expired(
     own.into_iter().map(|(id, _)| id).collect()
 }
 
-/// Returns the recent copies, and the last one of each of the last days, weeks and months that have any.
+/// Returns the recent snapshots, and the last snapshot of each retained day, week and month.
 fn kept<'a>(newest_first: &[&'a Snapshot], keep: Retention, now: Timestamp) -> BTreeSet<&'a str> {
     let mut times = newest_first.iter().map(|it| it.retention_time());
     let latest = times.find(|it| *it <= now).unwrap_or(now);

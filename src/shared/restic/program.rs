@@ -42,12 +42,12 @@ pub fn outdated() -> Option<String> {
     version_before(14).map(|it| format!("found restic {it}, but 0.14 or later is needed"))
 }
 
-/// What a restore of files has left undone.
+/// The limitations of a completed restore of files.
 #[derive(Debug)]
 pub struct Restored {
     /// Whether runs of zeros take no space.
     pub is_sparse: bool,
-    /// Restic's words, if it could not set some extended attributes, such as ACLs.
+    /// Restic's message, if restic could not set some extended attributes, such as ACLs.
     pub lost_attributes: Option<String>,
 }
 
@@ -110,7 +110,7 @@ impl Stderr {
         let has_damage = self.has_damage;
         self.outcome(status).map_err(|error| match error.fault {
             _ if has_damage => Error::new(BackupFault::Damaged, error.detail),
-            // Unlike a denied deletion, this would fail a restore too.
+            // A denied read, unlike a denied deletion, would also make a restore fail.
             BackupFault::Denied => Error::new(BackupFault::Unreadable, error.detail),
             _ => error,
         })
@@ -150,7 +150,7 @@ impl Running {
 
 /// Each method fails with the cause that restic has reported.
 impl Restic {
-    /// `scratch` is a private directory for the cache, and `keys` one for the files of ssh.
+    /// `scratch` is a private directory for the cache, and `keys` a private directory for the files of ssh.
     pub fn new(repository: Repository, scratch: &Path, keys: &Path) -> io::Result<Self> {
         let ssh_option = repository.ssh_option(keys)?;
         Ok(Self {
@@ -239,7 +239,8 @@ impl Restic {
         let Err(mut error) = self.contact(&["cat", "config", "--no-lock"]) else {
             return Ok(());
         };
-        // An old restic cannot read a current repository, and must not create one. Those that it can open keep working.
+        // An old restic cannot read a current repository, and must not create one. Repositories that it can open keep
+        // working.
         if error.fault == BackupFault::Other
             && let Some(found) = outdated()
         {
@@ -252,12 +253,12 @@ impl Restic {
         Err(error)
     }
 
-    /// Tells repositories apart without revealing their addresses.
+    /// Returns a checksum that distinguishes repositories without revealing their addresses.
     pub fn address_checksum(&self) -> u32 {
         aurora_base::frame::checksum(self.repository.address().as_bytes())
     }
 
-    /// Creates the repository unless it exists. Returns whether it is new.
+    /// Creates the repository unless it exists. Returns whether the repository is new.
     pub fn open_or_create(&self) -> Result<bool, Error> {
         match self.open() {
             Err(error) if error.fault == BackupFault::Missing => {
@@ -293,7 +294,7 @@ impl Restic {
         Ok(stats["total_size"].as_u64())
     }
 
-    /// Stores what `produce` writes as the file `name`. If that fails, no snapshot is listed.
+    /// Stores what `produce` writes as the file `name`. If `produce` fails, no snapshot is listed.
     pub fn store_stream(
         &self,
         name: &str,
@@ -306,8 +307,8 @@ impl Restic {
         ]
         .concat();
         self.with_lock_retries(|| {
-            // Restic takes the end of its input for success, even if this process was killed. A socket that is closed
-            // with an unread byte gives it an error instead.
+            // Restic treats the end of its input as success, even if this process was killed. A socket that is closed
+            // with an unread byte gives restic a read error instead.
             let (mut input, mut theirs) = UnixStream::pair()?;
             theirs.write_all(b".")?;
             let running = self.start(&arguments, OwnedFd::from(theirs).into(), Stdio::null())?;
@@ -355,7 +356,7 @@ impl Restic {
         })
     }
 
-    /// Copies one file of a snapshot to `output`. Takes no lock either.
+    /// Copies one file of a snapshot to `output`. Takes no repository lock.
     pub fn dump(&self, id: &str, path: &str, output: &mut dyn Write) -> Result<(), Error> {
         self.read(&["dump", "--no-lock", id, path], output)
             .map_err(Error::or_damage)

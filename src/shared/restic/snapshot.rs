@@ -19,7 +19,7 @@ pub(crate) const CONFIRMS_TAG: &str = "confirms";
 /// Restic 0.18 stores a snapshot with this tree if its input fails.
 const EMPTY_TREE: &str = "ac08ce34ba4f8123618661bef2425f7028ffb9ac740578a3ee88684d2523fee8";
 
-/// One copy in a repository.
+/// One snapshot in a restic repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct Snapshot {
     pub id: String,
@@ -30,10 +30,10 @@ pub struct Snapshot {
     #[serde(default)]
     pub hostname: String,
     pub(crate) time: String,
-    /// Since restic 0.17.
+    /// Present since restic 0.17.
     #[serde(default)]
     pub(crate) summary: Summary,
-    /// Whether the repository has a [confirmation](crate::Restic::confirm) of it.
+    /// Whether the repository has a [confirmation](crate::Restic::confirm) of this snapshot.
     #[serde(skip)]
     pub is_confirmed: bool,
 }
@@ -44,22 +44,22 @@ pub(crate) struct Summary {
 }
 
 impl Snapshot {
-    /// When the copy began.
+    /// When the snapshot was started.
     pub fn time(&self) -> Timestamp {
         Timestamp(self.time.parse().map_or(0, jiff::Timestamp::as_millisecond))
     }
 
-    /// When its round began, if it is part of one.
+    /// When the snapshot's backup round began, if the snapshot is part of a round.
     pub fn round(&self) -> Option<Timestamp> {
         Some(Timestamp(self.value(ROUND_TAG)?.parse().ok()?))
     }
 
-    /// The time by which it expires. That is the same for all snapshots of a round.
+    /// The time that the retention policy uses, which is the same for all snapshots of a round.
     pub(crate) fn retention_time(&self) -> Timestamp {
         self.round().unwrap_or_else(|| self.time())
     }
 
-    /// When it began, in the time zone of its host.
+    /// When the snapshot was started, in the time zone of its host.
     pub(crate) fn local_time(&self) -> DateTime {
         let without_zone = self.time.get(.."2030-01-31T12:00:00".len());
         without_zone
@@ -67,7 +67,7 @@ impl Snapshot {
             .unwrap_or_default()
     }
 
-    /// The day of its retention time, in the time zone of its host.
+    /// The date of [`Self::retention_time`], in the time zone of the snapshot's host.
     pub(crate) fn date(&self) -> Date {
         let delay_secs = self.time().as_ms() / 1_000 - self.retention_time().as_ms() / 1_000;
         let began = self
@@ -76,7 +76,8 @@ impl Snapshot {
         began.date()
     }
 
-    /// Without it, [`Restic::size`](crate::Restic::size) has to read the snapshot's directories.
+    /// Returns the size that the snapshot records. Without a recorded size, [`Restic::size`](crate::Restic::size) has
+    /// to read the snapshot's directories.
     pub fn recorded_size(&self) -> Option<u64> {
         let tagged = || self.value(SIZE_TAG)?.parse().ok();
         self.summary.total_bytes_processed.or_else(tagged)
@@ -102,17 +103,17 @@ impl Snapshot {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedCopy {
     pub id: String,
-    /// The identity of the directory that it was made of.
+    /// The identity of the directory that was backed up.
     pub series: Option<String>,
     pub time_ms: i64,
     pub is_dump: bool,
     pub is_consistent: bool,
-    /// Whether it was made of the pinned directory or of its origin, and not of another one or in another cluster.
+    /// Whether this is a backup of the pinned directory or of its origin, rather than of another directory or cluster.
     pub is_of_pinned: bool,
-    /// The size of its files or its dump, if the snapshot records it.
+    /// The size of the files or the dump, if the snapshot records it.
     #[serde(default)]
     pub size: Option<u64>,
-    /// When its round began. It has none if it was started alone, or made before 0.9.0.
+    /// When the backup's round began. `None` if the backup was started alone, or made before 0.9.0.
     #[serde(default)]
     pub round_ms: Option<i64>,
 }
@@ -123,7 +124,8 @@ impl SavedCopy {
         format!("{identity:016x}")
     }
 
-    /// Whether it is in the history of a directory. A restored one continues that of its `origin`, up to that backup.
+    /// Whether this backup is in the history of a directory. A restored directory continues the history of its
+    /// `origin`, up to the backup that was restored.
     pub fn belongs_to(&self, series: &str, origin: Option<DataOrigin>) -> bool {
         let is_ancestor = |origin: DataOrigin| {
             self.series == Some(Self::series_of(origin.id)) && self.time_ms <= origin.time.as_ms()

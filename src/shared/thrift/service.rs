@@ -158,7 +158,7 @@ thrift_struct! {
         101 update_settings "updateSettings": opt JobUpdateSettings,
         // A dry run inspects the running tasks of this instance and all later ones.
         102 inspect_from "inspectFrom": opt i32,
-        // A dry run uses its siblings.
+        // A dry run reads the deployment's `siblings`.
         103 deployment "deployment": opt Deployment,
     }
 
@@ -198,7 +198,7 @@ thrift_struct! {
     /// The arguments of `startCronJob`.
     StartCronJob {
         4 job "job": opt JobKey,
-        // The names of backup jobs of its role and environment, which start as one round with it.
+        // The names of other backup jobs in the same role and environment, which start in one round with this job.
         100 round "round": opt BackupRound,
     }
 

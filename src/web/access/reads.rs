@@ -32,7 +32,8 @@ impl Access {
         caller.is_authenticated() || self.read_policy == ReadPolicy::Public
     }
 
-    /// Rejects an anonymous caller with a public address outside `networks`. [`Access::identify`] must follow.
+    /// Rejects an anonymous caller with a public address outside `networks`. The caller must still call
+    /// [`Access::identify`].
     ///
     /// # Errors
     ///

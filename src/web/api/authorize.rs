@@ -54,7 +54,7 @@ impl Api {
                             .map_err(|it| rejected(&it))?;
                         (temporary::deploy_method(&args.description), job)
                     }
-                    // Its handler checks the other jobs.
+                    // The handler authorizes the other jobs of the deploy.
                     Request::UndoDeploy(_) => ("revertJob", job),
                     Request::StartCronJob(args) => {
                         let names = args.round.iter().flat_map(|it| &it.jobs);

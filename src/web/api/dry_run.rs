@@ -57,8 +57,8 @@ impl Api {
         }))
     }
 
-    /// Returns the warning about a second copy of an application. If its ports are taken, the rejection includes that
-    /// warning, because the usual remedy of another port would start the copy.
+    /// Returns the warning about a second copy of an application. If the job's ports are taken, the rejection includes
+    /// that warning, because the usual remedy, choosing another port, would start the copy.
     pub(super) fn check_second_copy(
         &self,
         task: &TaskConfig,

@@ -171,7 +171,7 @@ impl Api {
         }
         let view = self.scheduler.view();
         self.config.get().expose.check_job(config, &view.agents)?;
-        // Only the engine learns whether a deploy moves a domain, so it checks that.
+        // Only the engine knows whether a deploy moves a domain, so conflicts of domains are left to the engine.
         check_port_conflicts(&self.scheduler.tables(), config, |_| true)
             .map_err(|it| Invalid::new(it.to_string()))
     }

@@ -48,8 +48,8 @@ impl Api {
         Some(FailedRequests { examples })
     }
 
-    /// The host that has forwarded a request may run no task of the job, so only the scheduler can mask its path. The
-    /// path may have any version of a secret that the job's environment has.
+    /// The host that has forwarded a request may run no task of the job, so only the scheduler can mask the request's
+    /// path. The path may contain any version of a secret that the job's environment has.
     fn secret_mask(&self, job: &JobKey) -> Mask {
         let tables = self.scheduler.tables();
         let secrets = tables.secrets();

@@ -23,9 +23,10 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Keeps inspections from using up the calls that an agent accepts at a time.
+/// Limits concurrent inspections, so that they cannot use up all the calls that an agent accepts at a time.
 const CONCURRENT_MAX: usize = 16;
-/// A command waits for the inspection of its job, whose instances all run the same program.
+/// The number of instances that are inspected while a command waits. A sample suffices, because all instances run the
+/// same program.
 const SAMPLE_INSTANCES: usize = 8;
 
 pub(super) type Inspected<'a> = (&'a ScheduledTask, Findings);
@@ -156,15 +157,15 @@ impl Api {
             notes.extend(unkept::note(results, None));
             notes.extend(conflict_note(results));
             notes.extend(unkept::incomplete_note(results));
-            // The remedy for a replaced library is a restart, which such a job would not survive.
+            // The remedy for a replaced library is a restart, which a job with a missing program would not survive.
             notes.extend(missing_path_note(results).or_else(|| library_note(results)));
             notes.extend(ports_note(results));
         }
         notes
     }
 
-    /// Returns what a plan says about the files of the tasks that it stops, which are those from instance `first` on.
-    /// The job then has `count` instances of the `next` configuration.
+    /// Returns a plan's findings about the files of the tasks that it stops: the tasks from instance `first` on. The
+    /// job then has `count` instances of the `next` configuration.
     pub(super) async fn plan_files(
         &self,
         tables: &Tables,
@@ -224,13 +225,13 @@ impl Api {
 /// What becomes of the files that a job's tasks have written outside its data.
 #[derive(Default)]
 pub(super) struct PlannedFiles {
-    /// Describes those that are lost.
+    /// Describes the files that are lost.
     pub(super) warning: Option<String>,
-    /// Lists those that are copied into new data.
+    /// Lists the files that are copied into new data directories.
     pub(super) taken_over: Option<String>,
 }
 
-/// Other tasks end by themselves, and are not expected to keep their files.
+/// Returns a job's running service tasks. Other tasks end by themselves, and are not expected to keep their files.
 fn running_services<'a>(tables: &'a Tables, job: &'a JobKey) -> Vec<&'a ScheduledTask> {
     let tasks = tables.active_tasks_of_job(job).map(|it| &**it);
     tasks
@@ -345,7 +346,8 @@ pub(super) fn note(
     }
 }
 
-/// Lets each note that is also a problem replace its detail and remedy, which cannot name tasks or paths.
+/// Merges each note into the matching problem. The note replaces the problem's detail and remedy, which cannot name
+/// tasks or paths.
 pub(super) fn merge(problems: &mut [Problem], notes: &mut Vec<Problem>) {
     for problem in problems {
         let is_same = |it: &Problem| (&it.kind, &it.subject) == (&problem.kind, &problem.subject);

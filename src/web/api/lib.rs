@@ -95,9 +95,10 @@ pub struct ApiConfig {
     pub rules: Rules,
     /// The rules for exposed ports.
     pub expose: ExposeRules,
-    /// `-allow_public_networks`
+    /// The value of `-allow_public_networks`.
     pub public_networks: PublicNetworks,
-    /// The address that the scheduler listens on, if it serves all anonymous callers although no operator chose that.
+    /// The address that the scheduler listens on, if it serves all anonymous callers by default rather than by an
+    /// operator's choice.
     pub open_by_default_at: Option<std::net::IpAddr>,
 }
 

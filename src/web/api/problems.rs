@@ -66,7 +66,7 @@ fn rehearsal_note() -> api::Problem {
     }
 }
 
-/// Describes the batch jobs whose effect on data is gone, in the order in which they last ran.
+/// Describes the batch jobs whose changes to data have been lost, in the order in which they last ran.
 fn due_notes(tables: &Tables) -> Vec<api::Problem> {
     let mut records = Vec::from_iter(tables.stored_records());
     records.retain(|it| !tables.data_awaiting(it).is_empty());

@@ -59,7 +59,7 @@ pub(crate) const RUNTIME_GRACE: Duration = Duration::from_secs(15);
 pub(crate) const RESCHEDULE_GRACE: Duration = Duration::from_secs(30);
 /// How long a complete rollback is reported.
 pub(crate) const ROLLBACK_REPORTED: Duration = Duration::from_secs(3_600);
-/// How long the requests that have failed an update can be read after its last event.
+/// How long after an update's last event the requests that made it fail can still be read.
 pub(crate) const FAILED_REQUESTS_SHOWN: Duration = Duration::from_secs(60);
 /// Time for a new version to get enough requests for a verdict.
 pub(crate) const REQUESTS_WARM_UP: Duration = Duration::from_secs(90);
@@ -82,7 +82,7 @@ pub(crate) const OUTAGE_GRACE: Duration = Duration::from_secs(30);
 pub(crate) const PLACEMENT: Duration = Duration::from_secs(10);
 /// How long a failed update counts, unless instances still run what it left behind.
 pub(crate) const FAILED_UPDATE_SHOWN: Duration = Duration::from_secs(24 * 3_600);
-/// A shorter run may make the next ones wait without a problem.
+/// A cron run that blocks later runs is reported only after this time.
 pub(crate) const CRON_RUN_STUCK: Duration = Duration::from_secs(3_600);
 /// A catch-up run may complete before a missed run has been reported.
 pub(crate) const MISSED_RUN_SHOWN_MIN: Duration = Duration::from_secs(60);

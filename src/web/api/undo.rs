@@ -41,7 +41,7 @@ impl Api {
         let mut command = command(&args, origin.user())?;
         let tables = self.scheduler.read().await?;
         for job in &command.jobs {
-            // Without access control, only the first job has been checked for this.
+            // Without access control, the check that only root may change the edge has covered only the first job.
             if self.access.is_open()
                 && job.role() == aurora_model::edge::ROLE
                 && !origin.caller.is_root()
@@ -70,7 +70,8 @@ impl Api {
         let trial = Command::Undo(Box::new(command.clone()));
         let mut misfits = BTreeMap::new();
         for config in forecast.submitted_configs(clock::both(), &tables, &trial) {
-            // The tasks of a failed deploy may hold the room, until this undo stops them.
+            // Skip the capacity check after a failure: the failed deploy's tasks may hold the resources until this undo
+            // stops them.
             let action = command.failure.is_none().then_some(JobAction::Revert(None));
             let job = config.job.clone();
             match self.check_stored_config(&tables, &config, action).await {
@@ -150,7 +151,7 @@ impl Api {
         Ok(plan)
     }
 
-    /// Describes a revert that leads from `tables` to those `after` it, which have `record`.
+    /// Describes a revert that changes `tables` into `after`, in which the job has `record`.
     async fn describe_revert(
         &self,
         tables: &Tables,
@@ -212,7 +213,7 @@ fn rejection(reply: Reply) -> Rejection {
     Rejection(Box::new(respond::replied(reply)))
 }
 
-/// Returns the method whose permission a job needs besides `revertJob`, to get back what it had before its last deploy.
+/// Returns the method whose permission a job needs besides `revertJob`, to return to its state before its last deploy.
 fn restoring_method(tables: &Tables, job: &JobKey) -> Option<&'static str> {
     let record = tables.stored_record(job)?;
     let earlier = record.last_change()?.earlier.as_ref()?;

@@ -27,7 +27,7 @@ pub(super) fn note(results: &[Inspected<'_>], next: Option<(&TaskConfig, u32)>) 
         task.instance,
         describe_all(&found.unkept)
     );
-    // The list is limited, so it may lack the path that matters.
+    // The length of the list is limited, so it may lack the path that matters.
     let is_listed = |path: &str| {
         found
             .unkept
@@ -83,7 +83,7 @@ pub(super) fn missed_takeover(tables: &Tables, next: &TaskConfig) -> Option<Stri
     ))
 }
 
-/// Removes the paths that new data at these `links` starts with from a task's findings, and returns them.
+/// Removes from a task's findings the paths that are copied into new data at these `links`, and returns those paths.
 pub(super) fn take_seeded(found: &mut Findings, links: &[&DataLink]) -> Vec<Unkept> {
     let is_covered = |path: &str, is_file: bool| {
         let inner = Path::new(without_home(path));
@@ -240,7 +240,7 @@ fn way_to_save(task: &ScheduledTask, unkept: &Unkept) -> String {
         copy += &format!(", and likewise any {source}-wal");
     }
     let is_server = unkept.kind == UnkeptKind::ServerDatabase;
-    // Only a task's sandbox outlives it, not its changes to an image.
+    // Only a task's sandbox outlives the task; its changes to an image do not.
     if unkept.path.starts_with('/') {
         let way = if is_server {
             format!("dump it with 'aurora exec {instance}'")
@@ -259,7 +259,7 @@ fn way_to_save(task: &ScheduledTask, unkept: &Unkept) -> String {
     remedy
 }
 
-/// Whether it is below a top-level directory that also has files of the release.
+/// Whether the path is below a top-level directory that also has files of the release.
 fn is_among_release(unkept: &Unkept) -> bool {
     match unkept.kind {
         UnkeptKind::MixedDirectory => true,
@@ -275,7 +275,7 @@ fn data_for(next: &RuntimeConfig, found: &Findings, unkept: &Unkept) -> Option<S
         is_file: is_file(unkept),
     };
     if is_among_release(unkept) {
-        // Only in edition 3 does the data start with the files that it hides.
+        // Only in edition 3 does a new data directory start with a copy of the files that it hides.
         if !next.has_clean_workdir || link.path.starts_with('/') {
             return None;
         }
@@ -285,7 +285,7 @@ fn data_for(next: &RuntimeConfig, found: &Findings, unkept: &Unkept) -> Option<S
             &link.path
         };
         let top = directory.split('/').next()?;
-        // Data at a directory of the build would keep its code for ever.
+        // A data directory at a path of the build would keep the old build's code forever.
         if found.is_keepable(top) {
             link.path = top.to_owned();
         } else if directory != top {
@@ -295,11 +295,12 @@ fn data_for(next: &RuntimeConfig, found: &Findings, unkept: &Unkept) -> Option<S
         }
         link.is_file = false;
     } else if unkept.kind == UnkeptKind::File {
-        // Programs other than SQLite often save a file by renaming a new one, which its link does not allow.
+        // Programs other than SQLite often save a file by renaming a new file over it, which a data link does not
+        // allow.
         return None;
     }
     let path = link.given_path();
-    // A path around another link would be rejected.
+    // A path that contains another link would be rejected.
     let is_taken = next
         .data_links()
         .any(|it| Path::new(&it.1.path).starts_with(&link.path));
@@ -319,7 +320,8 @@ fn without_home(path: &str) -> &str {
     aurora_model::workdir::below_home(path).unwrap_or(path)
 }
 
-/// The task chooses the path, and someone may paste it into a shell or a job file.
+/// Returns a path that is safe to show in advice. The task chooses the path, and someone may paste it into a shell or a
+/// job file.
 fn plain(path: &str) -> &str {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "/._-".contains(it);
     if without_home(path).chars().all(is_plain) {

@@ -153,7 +153,7 @@ impl Api {
         Ok((ResponseResult::GetJobUpdateDetailsResult(empty), rows))
     }
 
-    /// Returns the requests that have failed an update, to a client that follows it.
+    /// Returns the requests that caused an update to fail, for a client that follows the update.
     async fn failed_requests(
         &self,
         caller: &Caller,

@@ -116,7 +116,7 @@ impl Api {
         Ok(warning)
     }
 
-    /// Validates one of those versions. Without an `action`, it does not check whether the tasks fit.
+    /// Validates one stored configuration. Without an `action`, does not check whether the tasks fit.
     pub(super) async fn check_stored_config(
         &self,
         tables: &Tables,

@@ -1,5 +1,5 @@
 //! What all routes of the scheduler's HTTP port share: their state, the caller and its permissions, paths, responses,
-//! and calls to tasks. `pages` renders with it, and `routes` has the router and the machine-readable routes.
+//! and calls to tasks. `pages` renders with this crate, and `routes` has the router and the machine-readable routes.
 #![forbid(unsafe_code)]
 
 pub mod access;

@@ -9,7 +9,7 @@ use std::time::Duration;
 const WIDTH: f64 = 360.0;
 pub(super) const HEIGHT: f64 = 60.0;
 
-/// The position of a share of the highest value. A margin keeps that inside the graph.
+/// Returns the y coordinate for a fraction of the highest value. A margin keeps the highest value inside the graph.
 pub(super) fn y(share: f64) -> f64 {
     HEIGHT - (HEIGHT - 4.0) * share
 }
@@ -17,7 +17,7 @@ pub(super) fn y(share: f64) -> f64 {
 /// The time that the graphs cover, up to now.
 pub(super) struct TimeAxis {
     span: Duration,
-    /// The number and the age of each version that was deployed in that time.
+    /// The number and the age of each version that was deployed in the covered time.
     deploys: Vec<(u32, Duration)>,
 }
 
@@ -34,7 +34,7 @@ impl TimeAxis {
         !self.deploys.is_empty()
     }
 
-    /// The position of a time.
+    /// Returns the x coordinate for a point of this age.
     pub(super) fn x(&self, age: Duration) -> f64 {
         WIDTH * (1.0 - age.div_duration_f64(self.span)).max(0.0)
     }

@@ -61,8 +61,8 @@ impl JobLogs {
         logs
     }
 
-    /// Renders the output of the current tasks, and below it that of the others. In a job that has failed, those
-    /// have the cause, so they are not set apart.
+    /// Renders the output of the current tasks, followed by the output of earlier tasks. In a failed job the earlier
+    /// tasks show the cause, so they are not separated.
     pub(super) fn section(&self, context: &Context, job: &JobKey, has_failed: bool) -> Markup {
         if self.tasks.is_empty() {
             return html! { @if self.is_restricted { p.soft { "Logs " (context.placeholder()) } } };

@@ -184,7 +184,7 @@ impl Usage {
     pub(super) fn cells(self, context: &Context) -> Markup {
         let [cpu, memory] = Self::titles(context);
         let cores = self.cpu_milli as f64 / 1000.0;
-        // A running task always has memory.
+        // A running task always uses memory, so zero means that no usage was reported.
         let is_known = self.memory_bytes > 0;
         html! {
             td.number data-label=(cpu) { @if is_known { (format!("{cores:.2}")) } @else { "-" } }

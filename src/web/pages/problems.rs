@@ -14,7 +14,7 @@ pub(super) fn section(context: &Context, job: Option<&JobKey>) -> Markup {
     let mut problems: Vec<_> = all
         .filter(|it| job.is_none() || it.subject.job() == job)
         .collect();
-    // Visitors are meeting these right now.
+    // List failing requests first, because they affect visitors right now.
     problems.sort_by_key(|it| it.kind != ProblemKind::RequestsFailing);
     html! {
         @if !problems.is_empty() {

@@ -37,7 +37,7 @@ pub(super) fn graphs(axis: &TimeAxis, history: &History, now: Instant) -> Markup
     html! { (rates(axis, &points, &recent, period, now)) (durations(axis, &points, &recent, now)) }
 }
 
-/// Returns the path of a bar over the period of a point, between two shares of the graph's height.
+/// Returns the SVG path of a bar that spans a point's period, between two fractions of the graph's height.
 fn bar(axis: &TimeAxis, point: &Point, now: Instant, from: f64, to: f64) -> String {
     let age = now.since(point.period_start());
     let (left, right) = (axis.x(age), axis.x(age.saturating_sub(HISTORY_RESOLUTION)));

@@ -1,4 +1,4 @@
-//! Lists what the jobs of a backup need from outside it, before the host is changed.
+//! Lists the external prerequisites of the jobs in a backup, before the restore changes the host.
 
 use super::{RestoreOptions, Result};
 use crate::daemon::cluster_backup::{manifest::Manifest, packages};
@@ -10,7 +10,7 @@ use aurora_storage::{JobKind, Tables};
 use nix::unistd::User;
 use std::collections::BTreeSet;
 
-/// Each set has the lines of one section.
+/// The prerequisites of a restore. Each set holds the output lines of one section.
 #[derive(Default)]
 struct Needs {
     users: BTreeSet<String>,
@@ -78,8 +78,8 @@ pub(super) fn unfinished_deploys(tables: &Tables) -> UnfinishedDeploys {
     found
 }
 
-/// Returns the ports that the jobs need. If other programs have some, the operator gets the chance to stop them first.
-/// That includes the packages that were installed during [`review`].
+/// Returns the ports that the jobs need. If other programs use some of the ports, the operator can stop those programs
+/// first. That includes programs from the packages that were installed during [`review`].
 pub(super) fn review_ports(
     tables: &Tables,
     options: &RestoreOptions,

@@ -49,7 +49,8 @@ impl CopyRequest {
         Ok(command)
     }
 
-    /// Enters the task's limits, file system and user. Also returns the path to copy, from the new current directory.
+    /// Applies the task's resource limits, and switches to its file system and user. Also returns the path to copy,
+    /// relative to the new current directory.
     fn enter(&self) -> io::Result<(FileAccess, &Path)> {
         // Only closed streams end a copy, so that its staged files are always removed.
         SigSet::all().thread_block()?;
@@ -77,7 +78,7 @@ impl CopyRequest {
             .enter()
             .map_err(|error| io::Error::other(format!("cannot enter the task: {error}")))?;
         match self.direction {
-            // The client would give the copy the name `~`.
+            // The client would name the downloaded directory `~`.
             Direction::Download if source_name(path) != source_name(Path::new(&self.path)) => Err(
                 io::Error::other("to copy the contents of HOME, write ~/. as the path"),
             ),

@@ -3,7 +3,7 @@
 //! WSGI, Rack and CGI servers turn `-` and `_` into the same character, PHP also `.`, and some servers any punctuation.
 //! A visitor could thus forge one of the edge's headers under another spelling.
 
-/// The edge sets or checks these itself, so only their other spellings are removed.
+/// The edge proxy sets or checks these headers itself, so only their alternative spellings are removed.
 const OWN: [&str; 8] = [
     "Content-Length",
     "Content-Type",
@@ -15,9 +15,9 @@ const OWN: [&str; 8] = [
     "X-Real-IP",
 ];
 
-/// Removed in every spelling.
+/// The headers that are removed in every spelling.
 const FORBIDDEN: [&str; 31] = [
-    // Servers take these in place of the edge's headers.
+    // Some servers trust these headers instead of those that the edge proxy sets.
     "Client-IP",
     "Forwarded",
     "True-Client-IP",
@@ -28,9 +28,9 @@ const FORBIDDEN: [&str; 31] = [
     "X-Forwarded-Server",
     "X-Forwarded-Ssl",
     "X-Script-Name",
-    // As `HTTP_PROXY`, it would redirect the application's own requests.
+    // CGI turns this header into `HTTP_PROXY`, which would redirect the application's own requests.
     "Proxy",
-    // The variables of RFC 3875, and those that common servers add.
+    // The CGI variables of RFC 3875, and the variables that common servers add.
     "Auth-Type",
     "Document-Root",
     "Gateway-Interface",
@@ -53,12 +53,12 @@ const FORBIDDEN: [&str; 31] = [
     "Server-Software",
 ];
 
-/// APIs use these in their own headers.
+/// The punctuation that APIs use in the names of their own headers.
 const SEPARATORS: [char; 3] = ['-', '_', '.'];
-/// The other punctuation that a name may contain. Such a header is removed whatever its name.
+/// The other punctuation that is valid in a header name. Every header with one of these characters is removed.
 const UNUSUAL: &str = "!#$%&'*+^`|~";
 
-/// Returns the lines of a `reverse_proxy` block that remove them.
+/// Returns the lines of Caddy's `reverse_proxy` block that remove the unsafe headers.
 pub(super) fn removals() -> String {
     let mut names = Vec::from_iter(FORBIDDEN.into_iter().flat_map(spellings));
     for own in OWN {

@@ -18,7 +18,7 @@ use std::io::{self, BufReader, Read, Seek};
 use std::path::Path;
 use tar::EntryType;
 
-/// Holds many small members, which would each take several reads.
+/// Large enough for many small archive members, each of which would otherwise take several reads.
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// The format of a file, derived from its name.

@@ -219,7 +219,7 @@ fn cached<'a>(
     budget: &mut Budget<'_>,
 ) -> Result<Lease<'a>, Cause> {
     match cache.find(&Key::Bundle(id.clone()), budget)? {
-        // The instances of an update would each hash what the first one has just verified.
+        // Skip the hash of a fresh download, or every instance of an update would verify the same file again.
         Lookup::Hit(lease) if lease.is_fresh() || is_intact(&lease.file, id) => Ok(lease),
         Lookup::Hit(lease) => {
             log::warn!("the cached copy of files {id} is corrupt; downloading it again");

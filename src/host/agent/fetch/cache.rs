@@ -52,7 +52,7 @@ struct Entry {
     path: PathBuf,
     /// The file size, or the space reserved while it is being fetched.
     bytes: u64,
-    /// When it became complete, and its modification time then.
+    /// When the download completed, and the file's modification time at that moment.
     completed: Option<(Instant, SystemTime)>,
     readers: u32,
     /// Logical time of the last use.

@@ -22,7 +22,7 @@ const DEFAULT_RANGE: RangeInclusive<u16> = 31_000..=32_000;
 
 type Sockets = Vec<(SocketAddr, TcpListener)>;
 
-/// [`listen`] or [`hold`].
+/// The function that opens a socket: [`listen`] or [`hold`].
 type Open = fn(SocketAddr, &[&TcpListener]) -> io::Result<TcpListener>;
 
 /// The listeners or placeholders of each port.
@@ -168,7 +168,7 @@ impl Listeners {
         blocked
     }
 
-    /// Replaces a port's `sockets` with placeholders. A port that another program has held is left to it.
+    /// Replaces a port's `sockets` with placeholders, unless the port is reserved for another program that has held it.
     fn hold_unless_reserved(
         &mut self,
         port: u16,
@@ -202,7 +202,8 @@ impl Listeners {
         }
     }
 
-    /// Whether a kept port needs no further attempt: it is bound, or left to another program.
+    /// Whether a stopped job's port needs no further attempt to bind it: the port is bound, or is left to another
+    /// program.
     pub(super) fn is_settled(&self, port: u16) -> bool {
         let holder = self.foreign.get(&port);
         self.sockets.contains_key(&port)

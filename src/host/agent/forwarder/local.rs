@@ -39,7 +39,7 @@ pub(super) fn targets(tasks: &Tasks) -> Targets {
     targets
 }
 
-/// Returns the table's stops of this host's tasks, once their kill has arrived.
+/// Returns the entries of `table.stops` for this host's tasks whose kill request has arrived.
 pub(super) fn stops(table: &RouteTable, tasks: &Tasks) -> Vec<Stop> {
     let mut stops = Vec::new();
     for (id, &mode) in &table.stops {
@@ -63,7 +63,8 @@ pub(super) fn stops(table: &RouteTable, tasks: &Tasks) -> Vec<Stop> {
     stops
 }
 
-/// Returns the kept ports that need placeholders, and whether each is public. `fixed` are the ports that tasks bind.
+/// Returns the ports of stopped jobs that need placeholder sockets, and whether each is public. `fixed` are the ports
+/// that tasks bind.
 pub(super) fn ports_to_hold(
     table: &RouteTable,
     tasks: &Tasks,

@@ -54,7 +54,7 @@ pub(super) struct Process {
     sent: Option<Sent>,
 }
 
-/// What a forwarder was last sent.
+/// The state that was last sent to a forwarder.
 #[derive(PartialEq)]
 struct Sent {
     configuration: Configuration,
@@ -85,7 +85,8 @@ impl Process {
         Ok(Self::read_greeting(socket).await?.0)
     }
 
-    /// Connects to a forwarder and returns its listeners and placeholders. If it has exited, removes its socket.
+    /// Connects to a forwarder and returns its listeners and placeholders. If the forwarder has exited, removes its
+    /// socket file.
     pub(super) async fn adopt(
         directory: &Path,
         name: &str,

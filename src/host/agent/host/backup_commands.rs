@@ -23,7 +23,8 @@ use std::os::unix::net::UnixStream;
 /// Checks for an owner that is starting, as during a deploy or after a reboot.
 const OWNER_CHECKS: u32 = 30;
 
-/// Whether `other` is a task of the directory's owner that is meant for the command of the task `backup`.
+/// Whether the task `other` belongs to the job that owns the data directory, and can run the command of the task
+/// `backup`.
 fn is_owner(backup: &Order, other: &Order) -> bool {
     let job = match (backup.runtime.incoming(), other.runtime.incoming()) {
         (None, None) if other.runtime.temporary.is_none() => Some(&other.job),
@@ -35,13 +36,13 @@ fn is_owner(backup: &Order, other: &Order) -> bool {
     job == backup.runtime.backed_up().map(|(owner, _)| owner)
 }
 
-/// Whether `other` is of a job that shares the directory of the task `backup`.
+/// Whether the task `other` belongs to a job that shares the data directory of the task `backup`.
 fn is_sharer(backup: &Order, other: &Order) -> bool {
     let mut shared = other.runtime.shared_data();
     other.runtime.temporary.is_none() && shared.any(|it| Some(it) == backup.runtime.backed_up())
 }
 
-/// Returns the task for the command: of several, that of the first job by name. Blocks.
+/// Returns the task in which the backup's command runs. If several tasks qualify, the first job by name wins. Blocks.
 fn find_owner(shared: &Shared, backup: &Order) -> Option<Order> {
     let runtime = &backup.runtime;
     let wants_sharer =

@@ -87,10 +87,11 @@ pub(super) fn results(task: &TaskDirectory) -> BTreeMap<u64, BackupRecord> {
     read().into_iter().collect()
 }
 
-/// Returns the order of a terminated task if it has failed a restore, so that no other continues with its directories.
+/// Returns the order of a terminated task whose restore has failed, so that no other task continues with its incomplete
+/// directories.
 pub(super) fn failed_restore(task: &TaskDirectory, state: TaskState) -> Option<Order> {
     let order = task.read_order().ok()??;
-    // A move keeps what it can continue with.
+    // A failed move keeps its partial copy, so that the next attempt can resume.
     if !order.runtime.kind().is_restore() {
         return None;
     }

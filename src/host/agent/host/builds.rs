@@ -264,7 +264,8 @@ pub(super) async fn fail(directory: TaskDirectory, message: String) -> Unbuilt {
     .await
 }
 
-/// Describes an output that is neither in the working directory or `HOME`, nor `is_earlier`.
+/// Describes a build output that is missing from the working directory and `HOME`, unless `is_earlier` accepts its
+/// path.
 pub(super) fn missing_output(
     build: &Build,
     directory: &TaskDirectory,

@@ -291,7 +291,8 @@ impl TaskDirectory {
         if unpacked.0.is_empty() {
             return Ok(());
         }
-        // ORDER: first, and only once. Afterwards nothing else shows which files the task itself has deleted.
+        // ORDER: write this list first, and only once. Afterwards nothing else shows which files the task itself has
+        // deleted.
         if !self.path.join(DELETED_UPLOADS).exists() {
             self.write_file(DELETED_UPLOADS, &unpacked.list_deleted(&self.sandbox())?)?;
         }
@@ -457,7 +458,8 @@ impl TaskDirectory {
             .collect())
     }
 
-    /// Returns when the task first became ready. Its report has the time of the latest change of readiness instead.
+    /// Returns when the task first became ready. The task's status report has the time of the latest change of
+    /// readiness instead.
     pub(super) fn running_since(&self) -> Option<Timestamp> {
         let states = self.read_history(&mut History::default()).ok()?;
         let running = states

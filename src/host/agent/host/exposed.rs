@@ -163,7 +163,8 @@ impl ExposedTasks {
         }
     }
 
-    /// Handles a forwarder's report. After an upgrade there are two, so one without transfers ends no other's.
+    /// Handles a forwarder's report. Two forwarders run after an upgrade, so a report without transfers does not cancel
+    /// the transfers of the other forwarder.
     pub(crate) fn note_transfers(&self, task: &TaskId, has_any: bool) {
         match self.0.0.lock().transferring.get_mut(task) {
             Some(until) if has_any => *until = Some(clock::now() + timeouts::TRANSFER_REPORT),
@@ -176,7 +177,8 @@ impl ExposedTasks {
         self.0.0.lock().is_hurried = true;
     }
 
-    /// Waits while a withdrawn task has a download or an upload that it may finish. Returns whether it may.
+    /// Waits while a task that no longer gets traffic finishes its downloads and uploads. Returns whether the task is
+    /// allowed to finish them.
     pub(super) async fn wait_for_transfers(&self, task: &TaskId, killed_at: Instant) -> bool {
         let unreported = clock::now() + timeouts::TRANSFER_REPORT;
         let end = || {

@@ -344,7 +344,8 @@ impl TaskHost {
         accepted.map_err(|source| LaunchError::Storage { task, source })
     }
 
-    /// Passes the secrets of a repeated order to its task, which may be waiting for them since an adoption.
+    /// Passes the secrets of a resent launch order to its task, which may have been waiting for them since the agent
+    /// restarted.
     pub fn supply_secrets(&self, mut order: LaunchOrder) {
         let secrets = Secrets::take(&mut order);
         self.shared.with(&order.task, |entry| {

@@ -45,7 +45,7 @@ struct Task {
 #[derive(Debug)]
 pub(super) struct Lingering {
     directory: PathBuf,
-    /// A trial ends with its user's session, and must not change the host's settings.
+    /// Quickstart ends with its user's session, and must not change the host's settings.
     is_quickstart: bool,
     /// Signals that the usage report is outdated.
     changes: Wakeup,

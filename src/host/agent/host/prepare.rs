@@ -96,7 +96,7 @@ async fn provide(task: &LocalTask, secrets: &Secrets, watcher: Watcher) -> io::R
     staged.await
 }
 
-/// Provides the uploads, unless that is left to the build steps. Returns the task's outcome if it is not to start.
+/// Provides the uploads, unless that is left to the build steps. Returns an outcome only if the task must not start.
 async fn fill_sandbox(builder: &Builder<'_>) -> io::Result<Option<Prepared>> {
     let Builder { task, order, .. } = *builder;
     let shares_uploads = builder.shares_uploads().await;

@@ -1,15 +1,16 @@
-//! The exceptions for the agent of `aurora quickstart`, a trial as one's own user.
+//! The agent's special cases for `aurora quickstart`, which runs a trial cluster as the current user.
 
 use super::host::TaskHost;
 use super::support::{Support, SupportMonitor};
 use aurora_model::Capability;
 use std::sync::atomic::Ordering;
 
-/// The file in quickstart's directory that lists the limits of this host, one per line.
+/// The file in quickstart's directory that lists the limitations of this host, one per line.
 pub const QUICKSTART_LIMITS: &str = "limits";
 
 impl TaskHost {
-    /// Under quickstart, accepts isolated jobs even if the host cannot isolate them, and writes the limits. Blocks.
+    /// Under quickstart, accepts isolated jobs even if the host cannot isolate them, and writes the list of
+    /// limitations. Blocks.
     pub(crate) fn adapt_to_quickstart(&self, support: &mut SupportMonitor) {
         let Some(directory) = &self.shared.config.quickstart_dir else {
             return;

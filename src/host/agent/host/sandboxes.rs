@@ -53,7 +53,8 @@ pub(super) fn is_service(directory: &TaskDirectory) -> bool {
     serde_json::from_str::<serde_json::Value>(&order.data).is_ok_and(|job| job["service"] == true)
 }
 
-/// A task whose end is unknown counts as failed, and so does a service that exits, unless it may be a worker. Blocks.
+/// A task whose end is unknown counts as failed, and so does a service that exits, unless the service uses the short
+/// form and may thus be a queue worker. Blocks.
 fn read_outcome(directory: &TaskDirectory) -> Outcome {
     let verdict = directory.read_verdict().ok().flatten();
     let end = verdict.or_else(|| directory.read_history(&mut History::default()).ok()?.pop());
@@ -94,7 +95,7 @@ fn role_of(path: &Path) -> Option<String> {
     Some(TaskDirectory::at(path.to_owned()).read_order().ok()??.role)
 }
 
-/// Takes the directories that are too many, and those that are too old unless they are exempt.
+/// Removes and returns the sandboxes that exceed the maximum count, and those that are too old and not exempt.
 fn take_due(
     kept: &mut Sandboxes,
     now: Timestamp,
@@ -289,7 +290,7 @@ fn age_max(host: &Shared) -> Duration {
     host.config.sandbox_age_max.unwrap_or(of_leader)
 }
 
-/// Whether a sandbox may be that of a job's last run. Only the leader can rule that out.
+/// Whether a sandbox may belong to a job's last run. Only the leader can rule that out.
 fn may_be_last_run(inputs: Option<&Housekeeping>, path: &Path) -> bool {
     let Some(inputs) = inputs else {
         return !is_service(&TaskDirectory::at(path.to_owned()));

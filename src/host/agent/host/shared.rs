@@ -64,7 +64,7 @@ pub(super) struct Entry {
     pub(super) failed: Option<(Instant, String)>,
     /// Number of its `task exec` commands; `None` before the first one.
     pub(super) commands: Option<u32>,
-    /// The secrets of a repeated order, until its watcher takes them.
+    /// The secrets of a resent launch order, until the task's watcher takes them.
     pub(super) resent_secrets: Option<Secrets>,
     /// Wakes the task's watcher fiber.
     pub(super) wake: Sender<()>,
@@ -322,7 +322,7 @@ impl Shared {
         }
     }
 
-    /// Frees the space of a restore that has failed with this last report.
+    /// Frees the disk space of a restore, if `report` shows that the restore has failed.
     fn discard_failed_restore(self: &Arc<Self>, report: &TaskReport) {
         let task = TaskDirectory::of(&self.tasks_dir, &report.task);
         let Some(order) = super::backups::failed_restore(&task, report.state) else {

@@ -118,7 +118,7 @@ impl SupportMonitor {
         }
     }
 
-    /// Marks the host as that of `aurora quickstart`. Returns whether its tasks must run without isolation.
+    /// Marks the host as a quickstart host. Returns whether its tasks must run without isolation.
     pub(super) fn set_quickstart(&mut self) -> bool {
         self.fixed.is_quickstart = true;
         let obstacles = &mut self.fixed.obstacles;

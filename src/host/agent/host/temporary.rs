@@ -35,7 +35,7 @@ impl TaskHost {
                 rt::spawn("run", watch(Arc::downgrade(&self.shared), task.clone())).detach();
             }
             TaskKind::Regular | TaskKind::Backup => {}
-            // These finish while they are being prepared.
+            // These kinds of task finish during their preparation.
             TaskKind::Build | TaskKind::Probe | TaskKind::RestoreInstall | TaskKind::Move => {}
         }
     }

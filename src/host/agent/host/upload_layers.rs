@@ -19,7 +19,7 @@ fn failed(error: io::Error) -> Unbuilt {
     )))
 }
 
-/// Divides uploads into layers. With one layer for each bundle, an edit leaves all others as they are.
+/// Divides uploads into layers. With one layer for each bundle, editing one bundle leaves the other layers unchanged.
 fn layers_of<'a>(order: &Order, uploads: &'a [Bundle]) -> Vec<&'a [Bundle]> {
     if !order.runtime.has_clean_workdir {
         return vec![uploads];
@@ -53,7 +53,7 @@ impl Builder<'_> {
         self.on_disk(move |store| store.mounts(&order)).await
     }
 
-    /// Makes the uploads the sandbox of a task without build steps.
+    /// Provides the uploads as the sandbox of a task without build steps.
     pub(super) async fn provide_uploads(&self) -> Result<(), Unbuilt> {
         let files = &self.order.runtime.files;
         let layers = self.unpack(files, 1, &mut Usage::default()).await?;

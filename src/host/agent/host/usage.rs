@@ -39,10 +39,10 @@ struct TrackedTask {
     failure: Option<ProcessFailure>,
     last_probe: Option<String>,
     reading: Option<Reading>,
-    /// The results of the last search outside the data directories.
+    /// A database that the last search found outside the data directories.
     database: Option<String>,
     written_file: Option<String>,
-    /// When the next search is due, and the task's CPU time at the last one.
+    /// When the next search is due, and the task's CPU time at the last search.
     next_search: Option<(Instant, Option<Duration>)>,
 }
 

@@ -63,7 +63,7 @@ fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
         available_memory_bytes: crate::resources::available_memory(),
         certificate_faults: usage.certificate_faults.lock().clone(),
         checked_roles: Some(shared.checked_roles.results()),
-        // The session adds them.
+        // Filled in by the session.
         requests: Vec::new(),
         at: clock::wall(),
     }
@@ -99,7 +99,7 @@ fn largest_task(shared: &Shared, disk: &DiskSpace) -> Option<TaskFiles> {
         bytes: meter.disk.total_bytes(),
         count: meter.disk.entries,
     });
-    // A small task is not worth a look, even if the others are smaller.
+    // Do not report a small task, even if it is the largest.
     tasks
         .max_by_key(size)
         .filter(|it| size(it) > disk.low_bytes() / 2)

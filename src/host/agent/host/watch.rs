@@ -38,7 +38,7 @@ pub(super) struct Watch {
     pub(super) stop_timeout: Option<Duration>,
     /// Empty for a task that was adopted from a previous agent.
     pub(super) secrets: Secrets,
-    /// Whether it was adopted and needs secrets.
+    /// Whether the task was adopted after a restart of the agent, and still needs its secrets.
     pub(super) lacks_secrets: bool,
 }
 

@@ -10,7 +10,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// What a file of one byte takes. A reservation covers as many inodes as such files fit into it.
+/// The disk space that a one-byte file occupies. A disk reservation includes one inode for each such file that fits.
 const SMALL_FILE_BYTES: u64 = 4096;
 /// Sleep time as a multiple of the preceding work.
 const IDLE_FACTOR: u32 = 3;
@@ -55,12 +55,12 @@ pub fn disk_space(path: &Path) -> Option<DiskSpace> {
     })
 }
 
-/// What a task takes of the agent's disk.
+/// The disk space and inodes that a task uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Footprint {
-    /// The size of its files, to which its limit applies.
+    /// The size of the task's files, to which its disk limit applies.
     pub(crate) bytes: u64,
-    /// The size of the deleted files that it keeps open.
+    /// The size of the deleted files that the task keeps open.
     pub(crate) deleted_bytes: u64,
     pub(crate) entries: u64,
 }
@@ -119,7 +119,8 @@ impl Footprint {
         let is_cause =
             |excess: u64, free: u64| is_cause_of_shortage(excess, free, disk.total_bytes);
         let reservation = format::bytes(reserved);
-        // Uncapped, a quarter of an ext4 disk would cover all its inodes. Files with content are always covered.
+        // Without the cap, reserving a quarter of an ext4 disk would include all its inodes. Non-empty files always
+        // count as reserved.
         let covered = (reserved / SMALL_FILE_BYTES).min(disk.total_inodes / 2);
         let with_content = self.bytes.min(reserved) / SMALL_FILE_BYTES;
         let excess_entries = self.entries.saturating_sub(covered.max(with_content));
@@ -149,7 +150,7 @@ impl Footprint {
     }
 }
 
-/// A task is stopped only if that ends the shortage.
+/// Whether stopping a task would end the disk shortage. Otherwise the task is not stopped.
 fn is_cause_of_shortage(excess: u64, free: u64, size: u64) -> bool {
     let margin = aurora_executor::disk_margin(size);
     free < margin && excess > margin

@@ -49,7 +49,7 @@ impl TaskMeter {
         Duration::try_from_secs_f64(uptime()? - self.executor.1 as f64 / TICKS_PER_SECOND).ok()
     }
 
-    /// The members of the cgroup, or else the [`Self::processes`], for which some kernels need a scan of `/proc`.
+    /// Returns the PIDs in the task's cgroup. Falls back to [`Self::processes`], which scans `/proc` on some kernels.
     pub(crate) fn pids(&self) -> Option<Vec<i32>> {
         let cgroup = self.cgroup.as_ref();
         let members = cgroup.map(TaskCgroup::members).unwrap_or_default();

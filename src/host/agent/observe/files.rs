@@ -12,7 +12,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
-/// A file of a task, as the directory tree that has it and its path in there.
+/// The location of a task's file: the directory tree that contains it, and its path in that tree.
 pub(super) struct Location {
     pub(super) tree: PathBuf,
     pub(super) path: String,
@@ -26,7 +26,7 @@ pub(super) struct MergedSandbox {
 }
 
 impl MergedSandbox {
-    /// Without `is_active`, only what the task has written is left.
+    /// Unless the task `is_active`, the result has only the files that the task has written.
     pub(super) fn of(directory: &TaskDirectory, order: &Order, is_active: bool) -> Self {
         let layout = SandboxLayout::of(order);
         let mut trees = vec![directory.sandbox()];
@@ -45,7 +45,7 @@ impl MergedSandbox {
         }
     }
 
-    /// Like [`open_below`], with the entries of all layers for a directory.
+    /// Like [`open_below`], but a directory lists the entries of all layers.
     pub(super) fn open(&self, path: &str) -> io::Result<Opened> {
         let Location { tree, path } = self.locate(path);
         if let file @ Opened::File(_) = open_below(&tree, &path)? {
@@ -69,7 +69,7 @@ impl MergedSandbox {
         self.layout.base_of(path).join(path).display().to_string()
     }
 
-    /// The trees that have a path, down to the first that hides it in those below.
+    /// Returns the trees that contain `path`, down to the first tree that hides the path in lower trees.
     fn trees_with(&self, path: &str) -> impl Iterator<Item = &PathBuf> {
         let path = Path::new(path);
         let hides = |tree: &PathBuf| path.ancestors().any(|it| hides_lower(tree, it));

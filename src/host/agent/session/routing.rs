@@ -35,7 +35,7 @@ struct Counts {
     latest: BTreeMap<(u16, TaskId), TaskTraffic>,
 }
 
-/// The requests for the next usage report.
+/// The counts of HTTP requests for the next usage report.
 #[derive(Debug, Default)]
 struct Requests {
     counts: BTreeMap<(u16, Option<TaskId>), PortTraffic>,
@@ -134,12 +134,12 @@ impl Routing {
         counts.take(TASKS_PER_REPORT).collect()
     }
 
-    /// Completes once there are requests to take. Only one caller may wait.
+    /// Completes once there are request counts to report. Only one caller may wait.
     pub(super) async fn wait_for_requests(&self) {
         self.0.has_requests.wait().await;
     }
 
-    /// Completes when anything else is set.
+    /// Completes when any routing state other than the request counts changes.
     pub(crate) fn change(&self) -> Notified {
         self.0.change.listen()
     }

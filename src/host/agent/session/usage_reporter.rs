@@ -37,7 +37,7 @@ impl UsageReporter {
         loop {
             if let Some(mut report) = runner.usage(cause).await {
                 report.requests = routing.take_requests();
-                // If the connection is closing, the next one repeats the report, but for its requests.
+                // If the connection is closing, the next connection resends the report, except for its request counts.
                 let message = Box::new(AgentMessage::Usage(report));
                 outbox.send(message).await.unwrap_or_default();
             }

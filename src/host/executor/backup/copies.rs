@@ -1,8 +1,8 @@
 //! The tags of a directory's snapshots.
 //!
 //! They are set when a snapshot is created and never changed, so no crash can make a bad copy look good. Files are
-//! copied at least twice, and each later pass names the tree of the one before. It is consistent if its own tree is the
-//! same, or if it was confirmed after a comparison. A first pass never counts.
+//! copied at least twice, and each later pass names the tree of the previous pass. A pass is consistent if its own tree
+//! is the same, or if it was confirmed after a comparison. A first pass never counts.
 
 use super::Subject;
 use aurora_model::BackupFault;
@@ -13,8 +13,8 @@ pub(super) const PREVIOUS_TREE: &str = "after";
 const IDENTITY: &str = "identity";
 
 impl Subject {
-    /// Only copies with the same identity expire each other. So neither a job of the same name in another cluster
-    /// nor a directory that has started empty can displace them.
+    /// Retention applies only among snapshots with the same identity. Neither a job of the same name in another cluster
+    /// nor a directory that has started empty can therefore cause these snapshots to expire.
     pub(super) fn identity_tag(&self) -> String {
         format!("{IDENTITY}={}", SavedCopy::series_of(self.claim.id))
     }

@@ -18,10 +18,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-/// Passes after the first.
+/// Maximum number of backup passes after the first.
 const RETRIES: u32 = 4;
 const EXCLUSIONS: &str = "exclusions";
-/// Room for restic's cache and for the files that it is uploading.
+/// Disk space for restic's cache and for the files that it is uploading.
 const RESTIC_BYTES: u64 = 256 << 20;
 
 /// The result of saving a directory's files.
@@ -29,13 +29,13 @@ pub(super) struct Saved {
     pub(super) is_good: bool,
     pub(super) has_sqlite: bool,
     pub(super) has_unsafe_sqlite: bool,
-    /// The IDs of all passes but the last.
+    /// The snapshot IDs of all passes but the last.
     pub(super) superseded: Vec<String>,
 }
 
 /// The state of a directory when its databases were copied.
 struct Start {
-    /// Lacks the databases that were copied, and their journals.
+    /// The directory's files, without the databases that were copied and their journals.
     survey: Survey,
     has_copies: bool,
 }
@@ -60,7 +60,7 @@ fn pattern(path: &Path) -> Option<String> {
 pub(super) struct Passes<'a> {
     subject: &'a Subject,
     restic: &'a Restic,
-    /// The host and the tags of all snapshots.
+    /// The restic options that set the host and the tags of all snapshots.
     options: &'a [&'a str],
     /// The IDs of the directory's snapshots, as last listed.
     known: BTreeSet<String>,
@@ -88,7 +88,7 @@ impl<'a> Passes<'a> {
         // Restic stores a relative path at the top of the snapshot.
         env::set_current_dir(SCRATCH)?;
         let saved = self.repeat_until_good();
-        // An ended task keeps its files for a while.
+        // Free the space now, because the files of an ended task are retained for a while.
         remove_tree(Path::new(DATABASES)).unwrap_or_default();
         saved
     }
@@ -101,7 +101,8 @@ impl<'a> Passes<'a> {
         // Writes through a memory map need not change a file's times, so `--force` makes restic read the content again.
         let rereads = format!("--force={}", !allows_changes);
         for retry in 0..RETRIES {
-            // A file that changed before the first pass read it is the same in both passes, but may not fit the rows.
+            // A file that changed before the first pass read it is the same in both passes, but may be inconsistent
+            // with the database copies.
             let is_stale = start.has_copies && !allows_changes && start.survey.is_outdated();
             let mut earlier = None;
             if retry > 0 || is_stale {
@@ -148,7 +149,8 @@ impl<'a> Passes<'a> {
         path.strip_prefix(&self.subject.path).unwrap_or(path)
     }
 
-    /// Returns a file that makes the second of two passes inconsistent. `earlier` and `files` were there before each.
+    /// Returns a file that makes the second of two passes inconsistent. `earlier` and `files` list the files that
+    /// existed before the first and the second pass.
     fn find_change(
         &self,
         earlier: &BTreeSet<PathBuf>,

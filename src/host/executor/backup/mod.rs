@@ -29,7 +29,7 @@ use std::{env, fs};
 /// The directory that the task shares with its agent, and the files in it.
 pub const EXCHANGE: &str = "/.aurora/agent";
 pub const ORDER: &str = "order";
-/// The record of a backup, or of a restore that has found damage.
+/// The file with the record of a backup, or of a restore that has found damage.
 pub const RESULT: &str = "result";
 /// The content of [`RESULT`] after a command of a restore has succeeded.
 pub const RESTORED: &[u8] = b"done";
@@ -141,7 +141,7 @@ pub(super) fn main(arguments: &[String]) -> ExitCode {
         }
         .list(),
         ["sizes", ref ids @ ..] => subject.measure(ids),
-        // Without a result, the agent deletes the new directories.
+        // Write no result file, so that the agent deletes the staged directories.
         ["discard"] => return ExitCode::SUCCESS,
         ["files", id] => subject.restore_files(id),
         ["dump", id] => subject.restore_dump(id),

@@ -1,4 +1,4 @@
-//! Corrects the owners and the holes of the files that restic has restored.
+//! Fixes the ownership of the files that restic has restored, and makes them sparse again.
 
 use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::{self, File, FileTimes, Metadata};
@@ -6,17 +6,18 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
-/// The role's user and group in the namespace of a backup.
+/// The user and group ID of the job's role in the backup's user namespace.
 const ROLE: u32 = 0;
-/// What that namespace shows for any user or group of the host that is unrelated to the role.
+/// The ID that the backup's user namespace shows for any host user or group that is not mapped.
 const UNRELATED: u32 = 65_534;
 /// Smaller files are not searched for holes.
 const SPARSE_BYTES_MIN: u64 = 1 << 20;
 const HOLE_BYTES: usize = 64 << 10;
 
-/// Gives the role the files of unrelated users. Returns their number and one of them, if there are any.
+/// Changes the owner of unmapped users' files to the role. Returns the number of such files and one example, if there
+/// are any.
 pub(super) fn run(root: &Path, makes_holes: bool) -> io::Result<Option<(u64, PathBuf)>> {
-    // In the directory of an image's user, the same ID is the image's own `nobody`.
+    // In a directory that belongs to an image's user, ID 65534 is the image's own `nobody`, and must stay.
     let adopts = root.metadata()?.uid() == ROLE;
     let (mut pending, mut adopted) = (vec![root.to_owned()], None);
     while let Some(path) = pending.pop() {
@@ -28,10 +29,11 @@ pub(super) fn run(root: &Path, makes_holes: bool) -> io::Result<Option<(u64, Pat
             adopted.get_or_insert_with(|| (0, name())).0 += 1;
         }
         if makes_holes && found.is_file() && found.len() >= SPARSE_BYTES_MIN {
-            // The content is right even if the file system has no holes.
+            // Ignore errors: the content is correct even if the file system does not support sparse files.
             make_holes(&path, &found).unwrap_or_default();
         }
-        // Without a namespace, the role may be unable to read its own directory, which then needs no other owner.
+        // Without a user namespace, the role may be unable to read one of its own directories, whose owner is then
+        // already correct.
         if found.is_dir()
             && let Ok(entries) = fs::read_dir(&path)
         {

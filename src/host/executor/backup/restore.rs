@@ -67,7 +67,7 @@ impl Subject {
 
     /// Puts the copies of SQLite databases where their originals were.
     fn restore_databases(&self, restic: &Restic, id: &str) -> Result<(), Error> {
-        // On the same file system, so that they need no room twice.
+        // Stage on the same file system, so that the databases do not take up space twice.
         let staging = format!("{}/.{DATABASES}-{id}", self.path);
         restic.restore(id, &format!("/{DATABASES}"), &staging)?;
         let top = Path::new(&staging).join(DATABASES);

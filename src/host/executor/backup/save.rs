@@ -1,4 +1,4 @@
-//! One run of a backup job: the copy, then the care of the repository.
+//! One run of a backup job: takes the snapshot, and then maintains the repository.
 
 use super::copies::DUMP_TAG;
 use super::files::Passes;
@@ -27,7 +27,7 @@ pub(super) fn run(subject: &Subject) -> Result<(), Error> {
 
 pub(super) fn report(record: &BackupRecord) -> Result<(), Error> {
     let mut record = *record;
-    // No copy is good until the complete check has passed, which may also be interrupted.
+    // After damage, no snapshot counts as good until a full check has passed, and that check may be interrupted.
     if record.is_damaged() {
         record.saved_at = None;
         record.fault.get_or_insert(BackupFault::Damaged);
@@ -43,7 +43,7 @@ struct Run<'a> {
     restic: Restic,
     /// The snapshots of this directory before the run.
     own: Vec<Snapshot>,
-    /// The IDs of this run's passes, except the last.
+    /// The snapshot IDs of this run's passes, except the last.
     superseded: Vec<String>,
 }
 
@@ -129,7 +129,7 @@ impl<'a> Run<'a> {
             return Standing::Foreign;
         }
         match self.subject.describe(snapshot) {
-            // The first pass of any run, even of an interrupted one.
+            // This is the first pass of some run, possibly of an interrupted run.
             None => Standing::Unneeded,
             Some(copy) if self.superseded.contains(&copy.id) => Standing::Unneeded,
             Some(copy) if copy.is_consistent || self.subject.backup.allows_changes => {

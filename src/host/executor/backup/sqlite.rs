@@ -1,7 +1,7 @@
 //! Copies an SQLite database that is in use. The backup cannot write to its directory.
 //!
 //! Under SQLite's shared lock, a database without a write-ahead log is complete and does not change, so its bytes are
-//! copied. One with such a log needs SQLite's online backup. See <https://sqlite.org/backup.html> and
+//! copied. A database with such a log needs SQLite's online backup. See <https://sqlite.org/backup.html> and
 //! <https://sqlite.org/lockingv3.html>.
 
 use super::survey::open;
@@ -24,11 +24,11 @@ const SHARED: (i64, i64) = (PENDING.0 + 2, 510);
 /// How long a database may stay locked.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(5);
-/// The online backup fails if it meets a connection that has only half opened the log.
+/// The online backup is retried, because it fails while another connection is still opening the write-ahead log.
 const ATTEMPTS: u32 = 3;
 const ATTEMPT_DELAY: Duration = Duration::from_millis(300);
 
-/// The copy while it is incomplete. This name needs no quoting.
+/// The file name of an incomplete copy. The name needs no quoting.
 const PARTIAL: &str = "partial.sqlite";
 /// Without a transaction, `.backup` would start over after each write.
 const SHELL_COMMANDS: [&str; 4] = [
@@ -60,7 +60,8 @@ fn range(kind: i32, (start, length): (i64, i64)) -> flock {
     }
 }
 
-/// Returns whether another process prevents it. The lock lasts until `file` is closed.
+/// Tries to lock a byte range. Returns whether another process holds a conflicting lock. The lock lasts until `file` is
+/// closed.
 fn is_refused(file: &File, kind: i32, bytes: (i64, i64)) -> io::Result<bool> {
     match fcntl(file, FcntlArg::F_OFD_SETLK(&range(kind, bytes))) {
         Ok(_) => Ok(false),
@@ -69,7 +70,7 @@ fn is_refused(file: &File, kind: i32, bytes: (i64, i64)) -> io::Result<bool> {
     }
 }
 
-/// Takes the lock of a reader. Like SQLite, it yields to a writer that is waiting.
+/// Takes SQLite's shared lock. Like SQLite, yields to a writer that is waiting.
 fn lock_shared(file: &File) -> io::Result<()> {
     let deadline = clock::now() + LOCK_TIMEOUT;
     while clock::now() < deadline {
@@ -148,12 +149,13 @@ impl<'a> Copier<'a> {
         fs::rename(partial, copy)
     }
 
-    /// Writes [`PARTIAL`].
+    /// Makes one attempt to copy the database to [`PARTIAL`].
     fn attempt(&self, path: &Path) -> io::Result<()> {
         let (mut file, log) = (open(path)?, with_ending(path, "-wal"));
         let mut partial = File::create(self.scratch.join(PARTIAL))?;
         lock_shared(&file)?;
-        // The lock keeps a log from being removed. If there is none after the copy, nothing was written through one.
+        // The lock prevents the removal of a write-ahead log. If no log exists after the copy, no write went through a
+        // log.
         if !log.exists() {
             if has_hot_journal(&file, path)? {
                 return Err(io::Error::other(

@@ -1,4 +1,4 @@
-//! Lists what a directory has at the start of a copy.
+//! Lists the files of a directory at the start of a backup.
 
 use aurora_base::clock::{self, Timestamp};
 use aurora_protocol::inspection::is_sqlite;
@@ -9,23 +9,23 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The size of a database is a multiple of the smallest page, which spares opening most other files.
+/// The size of a database is a multiple of the smallest page, so most other files need not be opened.
 const SQLITE_PAGE_BYTES_MIN: u64 = 512;
-/// The times of files come from a clock that may lag by this much.
+/// File timestamps come from a clock that may lag by this much.
 const FILE_CLOCK_TICK: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     /// The absolute paths of all files and symlinks.
     pub(super) files: BTreeSet<PathBuf>,
-    /// Those of SQLite databases.
+    /// The paths of the SQLite databases.
     pub(super) databases: Vec<PathBuf>,
     pub(super) bytes: u64,
     began: Timestamp,
 }
 
 impl Survey {
-    /// Skips what it cannot read, which restic then reports.
+    /// Skips unreadable entries, which restic reports later.
     pub(super) fn of(root: &Path) -> Self {
         let (mut survey, mut pending) = (Self::default(), vec![root.to_owned()]);
         survey.began = clock::wall();
@@ -50,7 +50,7 @@ impl Survey {
         survey
     }
 
-    /// Whether one of the files was changed or removed since.
+    /// Whether one of the files was changed or removed since the listing began.
     pub(super) fn is_outdated(&self) -> bool {
         let is_old = |found: Metadata| {
             let changed = Timestamp(found.ctime() * 1_000 + found.ctime_nsec() / 1_000_000);

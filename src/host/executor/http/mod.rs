@@ -24,10 +24,10 @@ const LOOPBACK: &[IpAddr] = &[
 ];
 const HEADERS: &str = "User-Agent: aurora-executor\r\nAccept: */*\r\nAccept-Encoding: identity\r\nConnection: close\r\n";
 
-/// What the edge adds to the request of a visitor, apart from its host name.
+/// The headers that the edge proxy adds to a visitor's request, apart from the host name.
 const EDGE_HEADERS: &str = "X-Forwarded-For: 127.0.0.1\r\nX-Real-IP: 127.0.0.1\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Port: 443\r\n";
 
-/// Ends the text of an error if neither loopback address accepts a connection.
+/// The suffix of the error message if neither loopback address accepts a connection.
 pub(crate) const UNREACHABLE: &str = "on 127.0.0.1 and on ::1";
 
 /// Why a request has no response.
@@ -86,7 +86,7 @@ impl Call {
         Self::begin_for(None, method, port, path, uses_proxy_protocol, deadline)
     }
 
-    /// Like [`Self::begin`], but with a `domain`, the request looks like one that the edge passes on.
+    /// Like [`Self::begin`], but with a `domain`, the request looks like a request that the edge proxy has forwarded.
     pub(super) fn begin_for(
         domain: Option<&str>,
         method: Method,
@@ -144,7 +144,8 @@ impl Call {
         })
     }
 
-    /// Like [`Self::follow`], but only within the site that has these `domains`, or without any, the same port.
+    /// Like [`Self::follow`], but follows only redirects to one of these `domains`, or to the same port if there are
+    /// none.
     pub(super) fn follow_in_site(
         &self,
         response: &Response,

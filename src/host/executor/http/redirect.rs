@@ -12,7 +12,7 @@ pub(crate) struct HttpTarget {
     pub(crate) port: u16,
     /// Absolute path, including the query.
     pub(crate) path: String,
-    /// The name under which a visitor would request it.
+    /// The domain under which a visitor would request this URL.
     pub(crate) domain: Option<String>,
 }
 
@@ -56,7 +56,8 @@ impl HttpTarget {
             let url = UrlParts::split(&location[prefix.len() - "//".len()..]);
             let HostPort { host, port } = url.host_port().ok_or(RedirectError::Malformed)?;
             let domain = domains.iter().find(|it| it.eq_ignore_ascii_case(host));
-            // nginx adds its own port, which visitors reach only if the edge has the same.
+            // nginx adds its own port to redirects. Visitors can reach that port only if the edge proxy listens on it
+            // too.
             let is_own_port = port == Some(self.port) && !matches!(self.port, HTTP_PORT | 443);
             let is_local = domain.is_none() && (is_loopback(host) || host == "0.0.0.0");
             if is_local || domain.is_some() && is_own_port {

@@ -31,7 +31,8 @@ fn query_kernel(port: u16) -> Option<bool> {
     Some(query_family(libc::AF_INET, port)? || query_family(libc::AF_INET6, port)?)
 }
 
-/// Asks for the sockets in these states, and returns the source of the response. Port 0 selects all ports.
+/// Requests the sockets in these states, and returns the netlink socket from which to read the response. Port 0 selects
+/// all ports.
 fn request(family: i32, states: &[u8], port: u16) -> Option<File> {
     let mut request = Vec::from(REQUEST_BYTES.to_ne_bytes());
     request.extend(SOCK_DIAG_BY_FAMILY.to_ne_bytes());

@@ -28,7 +28,7 @@ fn is_plain(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(is_allowed)
 }
 
-/// Returns the program that a command line starts with, if it cannot succeed without that program.
+/// Returns the program that a command line starts with, if the command cannot succeed without that program.
 pub fn first_program(cmdline: &str) -> Option<&str> {
     let command = cmdline.strip_prefix("exec ").unwrap_or(cmdline);
     let program = command.split(' ').next()?;

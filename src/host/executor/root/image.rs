@@ -83,7 +83,8 @@ impl NetworkFile {
 }
 
 impl ImageSpec {
-    /// Mounts the image, makes it the root, and detaches the host's file system. With IDs, it runs as `image_user`.
+    /// Mounts the image, makes it the root, and detaches the host's file system. With IDs, the task runs as
+    /// `image_user`.
     pub(super) fn enter(
         &self,
         root: &RootSpec,

@@ -27,8 +27,8 @@ const PHP_SESSIONS: [&str; 2] = ["/var/lib/php/sessions", "/var/lib/php/session"
 pub(super) type Mounts<'a> = Vec<(&'a Path, Option<Tree>)>;
 
 impl HostView {
-    /// Moves this process into the view, with the sandbox also at its fixed path. The task directory remains the
-    /// working directory. Creates the mount points `own`, which the agent has chosen.
+    /// Moves this process into the task's isolated file system view, with the sandbox also at its fixed path. The task
+    /// directory remains the working directory. Creates the mount points `own`, which the agent has chosen.
     pub(super) fn enter(
         &self,
         user: &Identity,

@@ -74,7 +74,8 @@ pub struct RootSpec {
     /// The cluster's exposed ports, if the task has a private network.
     #[serde(flatten)]
     pub exposed: ExposedPorts,
-    /// Present if the sandbox has layers. It has a file of its own, because a step gets it from another task.
+    /// Present if the sandbox has layers. Stored in a separate file, because a build step inherits the layers from
+    /// another task.
     #[serde(skip)]
     pub sandbox: Option<SandboxLayers>,
     /// Set by the executor, from the order.
@@ -253,7 +254,7 @@ impl RootSpec {
         Ok(mapping.map(|it| it.namespace))
     }
 
-    /// Returns the second path at which the task's own root has the sandbox.
+    /// Returns the alias of the sandbox in the task's own root file system.
     fn sandbox_alias(&self) -> Option<&'static Path> {
         match self.image {
             Some(_) => Some(self.layout.image_alias()),
@@ -289,7 +290,7 @@ impl RootSpec {
         Ok(())
     }
 
-    /// Mounts a file or directory on another, both of which the task's user has opened. Valid after [`Self::enter`].
+    /// Bind-mounts `source` on `target`, both of which were opened as the task's user. Valid after [`Self::enter`].
     pub(super) fn bind(source: OwnedFd, target: OwnedFd) -> io::Result<()> {
         attach(Tree::take(source)?, target).map(drop)
     }
@@ -301,7 +302,8 @@ impl RootSpec {
         let link = as_user(user, || {
             Root::beneath(&sandbox)?.open(path, OFlags::PATH | OFlags::NOFOLLOW)
         })?;
-        // The kernel protects the entry under every path of this namespace, so the alias needs no mount.
+        // The kernel protects a mount point under all its paths in this namespace, so the sandbox's alias needs no
+        // second mount.
         Tree::take_top(&link)?.put(&link).map(drop)
     }
 

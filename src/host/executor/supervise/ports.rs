@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Number of consecutive failures that leave a port ready, because a busy server may respond late to one probe.
 const FAILURES_TOLERATED: u32 = 1;
 
-/// The status of a rate limit, which the probes alone can use up.
+/// The HTTP status for an exceeded rate limit, which the probes alone can cause.
 pub(crate) const RATE_LIMITED: u16 = 429;
 
 #[derive(Clone, Debug, Default)]
@@ -22,7 +22,7 @@ struct Port {
     last_error: Option<String>,
     /// The status that the latest probe got, if any.
     status: Option<u16>,
-    /// The failure of the latest probe that got a status other than [`RATE_LIMITED`], if that has failed.
+    /// The failure, if any, of the latest probe that got a status other than [`RATE_LIMITED`].
     failed_answer: Option<String>,
     /// Since when every probe has failed with status 500.
     errors_since: Option<Instant>,
@@ -78,8 +78,8 @@ impl PortChecks {
         Some(index)
     }
 
-    /// Records the status of a probe, and returns its failure. A rate limit is no evidence, so the last other status
-    /// keeps its effect.
+    /// Records the status of a probe, and returns its failure. A rate-limited probe is inconclusive, so it repeats the
+    /// result of the last other status.
     pub(super) fn weigh(
         &mut self,
         now: Instant,
@@ -121,7 +121,7 @@ impl PortChecks {
         let interval = match port.status.take() {
             Some(RATE_LIMITED) => timeouts::RATE_LIMITED_PROBE_INTERVAL,
             _ if port.was_ready => timeouts::PORT_PROBE_INTERVAL,
-            // These probes cost the server work, and count against its rate limit.
+            // Probe less often once the server responds: these probes cause work, and count against its rate limit.
             Some(_) => startup.clamp(
                 timeouts::STARTUP_PROBE_INTERVAL_MAX,
                 timeouts::PORT_PROBE_INTERVAL,
@@ -145,7 +145,7 @@ impl PortChecks {
         Some(self.errors_deadline().map_or(timeout, |it| it.min(timeout)))
     }
 
-    /// The time at which status 500 has kept visitors waiting for long enough.
+    /// Returns when to stop waiting for a status other than 500, if visitors are waiting for this task.
     fn errors_deadline(&self) -> Option<Instant> {
         let since = self.ports.iter().filter_map(|port| port.errors_since).min();
         Some(since.filter(|_| self.is_outage)? + timeouts::HOME_PAGE_ERRORS_MAX)

@@ -15,13 +15,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// Creates them in the sandbox of the task directory `directory`, in place of any uploads.
+/// Creates the links in the sandbox of the task directory `directory`, in place of any uploads.
 pub(super) fn install(order: &Order, directory: &Path, root: Option<&RootSpec>) -> io::Result<()> {
     for (name, link, path) in links(order) {
         let path = path.as_path();
         let target = target_of(order, name, link);
         let target = target.ok_or_else(|| io::Error::other("a data directory is missing"))?;
-        // A run must start, because it is how the file gets renamed.
+        // Skip the check for `aurora run`, which the user needs in order to rename the file.
         if link.is_file && order.runtime.has_clean_workdir && order.runtime.temporary.is_none() {
             as_user(&order.identity, || check_not_renamed(name, &target))?;
         }
@@ -42,14 +42,15 @@ pub(super) fn install(order: &Order, directory: &Path, root: Option<&RootSpec>) 
         } else if let Some(root) = root
             && let Err(error) = root.mount_on_itself(&order.identity, path)
         {
-            // Old kernels lack the call. `check` still notices a replaced link.
+            // Old kernels lack the system call. `check` still detects a replaced link.
             journal::note(format_args!("cannot protect {}: {error}", link.path));
         }
     }
     Ok(())
 }
 
-/// Fails if a single file is missing, and its directory has a database of another name. The job would start empty.
+/// Fails if the file of a single-file link is missing, and its directory has a database of another name. The job would
+/// start with an empty database.
 fn check_not_renamed(name: &str, target: &Path) -> io::Result<()> {
     let (Some(directory), Some(file), false) =
         (target.parent(), target.file_name(), target.exists())
@@ -82,7 +83,7 @@ fn target_of(order: &Order, name: &str, link: &DataLink) -> Option<PathBuf> {
     Some(link.target(order.data_path(name)?))
 }
 
-/// Fails if the task has put something else in the place of a link, so that its writes have missed the data.
+/// Fails if the task has replaced a link, so that its writes did not reach the data directory.
 pub(crate) fn check(order: &Order, sandbox: &Path) -> Result<(), String> {
     let identity = |path: &Path| {
         let found = as_user(&order.identity, || fs::metadata(path)).ok()?;

@@ -1,8 +1,8 @@
-//! Puts a task into the working directory and the `HOME` that a data directory keeps.
+//! Gives a task a working directory and a `HOME` that are stored in a data directory.
 //!
 //! Both are mounted over those of the sandbox, at its fixed path. The build's directories, the templates and the secret
-//! files are then mounted from the sandbox, so that the data has only their empty mount points. Symlinks would not do:
-//! programs find their project by the real path of their code, and would write to the sandbox.
+//! files are then mounted from the sandbox, so that the data has only their empty mount points. Symlinks would not
+//! work: programs find their project by the real path of their code, and would write to the sandbox.
 
 use super::{list_templates, open_sandbox};
 use crate::confined::{Root, as_user};
@@ -62,7 +62,7 @@ fn link(order: &Order, directory: &Path, kept: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the paths that the task gets from its own sandbox, relative to that.
+/// Returns the paths that the task gets from its own sandbox, relative to the sandbox.
 fn task_paths(order: &Order, directory: &Path) -> io::Result<Vec<PathBuf>> {
     let list = fs::read(paths::BUILD_DIRECTORIES)
         .missing_ok()?
@@ -88,8 +88,8 @@ fn task_paths(order: &Order, directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(all)
 }
 
-/// Opens a path in the sandbox, and its mount point. Returns `None` if the sandbox lacks it, or if the mount would hide
-/// a file of the program.
+/// Opens a path in the sandbox, and its mount point. Returns `None` if the sandbox lacks the path, or if the mount
+/// would hide a file of the program.
 fn open_ends(sandbox: &Path, fixed: &Path, path: &Path) -> io::Result<Option<(OwnedFd, OwnedFd)>> {
     // A file with a secret is a symlink into memory.
     let Some(source) = Root::system()?

@@ -47,7 +47,7 @@ pub(crate) fn install(
     root: Option<&RootSpec>,
 ) -> io::Result<()> {
     install_contents(order, secrets, directory, users)?;
-    // ORDER: last, because data takes the place of the uploads at its path.
+    // ORDER: install the data last, because it replaces the uploads at its path.
     kept_workdir::install(order, directory)?;
     data_links::install(order, directory, root)
 }

@@ -377,7 +377,7 @@ fn each_request_is_counted_once_by_how_it_ends() {
             "HTTP/1.1 404 X\r\nContent-Length: 0\r\n\r\n",
         );
         drop_twice(closed.1);
-        // Its task does not notice, and answers later.
+        // The task does not notice that the client has disconnected, and responds later.
         drop(left.0);
         let mut total = Traffic::default();
         let mut count_until = |is_done: fn(&Traffic) -> bool| {
@@ -732,7 +732,7 @@ fn public_port_with_outdated_routes_refuses_clients_once_its_agent_is_gone() {
         client.set_read_timeout(Some(timeout)).unwrap();
         expect_reset(&client);
     }
-    // A greeting proves that the forwarder has finished that turn.
+    // A greeting proves that the forwarder has finished the current iteration of its event loop.
     let accepts = |fixture: &Fixture| {
         let agent = control::connect(&fixture.directory.path().join("control")).unwrap();
         rustix::io::ioctl_fionbio(&agent, false).unwrap();

@@ -141,7 +141,7 @@ impl MembershipFeed {
 
 fn record_addresses(shared: &Shared, hello: &Hello, peer: IpAddr) {
     shared.registry.set_address(&hello.agent, peer);
-    // Behind NAT, the peer is none of the host's own addresses.
+    // Include the peer address, because behind NAT it is not among the host's own addresses.
     let mut addresses = vec![peer.to_canonical()];
     for text in &hello.public_addresses {
         addresses.extend(text.parse::<IpAddr>());
@@ -149,7 +149,7 @@ fn record_addresses(shared: &Shared, hello: &Hello, peer: IpAddr) {
     if let Some(cluster) = shared.cluster.get()
         && cluster.set_addresses(&hello.agent, addresses)
     {
-        // Not at once, or each of many agents that start together would cause a message to all others.
+        // Do not broadcast at once, or each of many agents that start together would cause a message to all others.
         shared.new_addresses.notify_all();
     }
 }

@@ -147,7 +147,8 @@ impl EmbeddedDriver {
         rt::spawn("membership", following).detach();
     }
 
-    /// Returns why an agent was last rejected, unless it has stopped trying or one has been admitted since.
+    /// Returns why an agent was last rejected, unless that agent has stopped trying or any agent has been admitted
+    /// since.
     pub fn last_rejection(&self) -> Option<String> {
         let (at, reason) = self.shared.last_rejection.lock().clone()?;
         (clock::now().since(at) < timeouts::AGENT_REJECTION_AGE_MAX).then_some(reason)

@@ -259,7 +259,7 @@ impl Registry {
     pub(super) fn set_housekeeping(&self, inputs: Arc<Housekeeping>) {
         let mut state = self.state.lock();
         let previous = state.housekeeping.replace(Arc::clone(&inputs));
-        // The end of a cron run concerns only the hosts of that run and of the one before.
+        // The end of a cron run concerns only the hosts of that run and of the previous run.
         let previous = previous.filter(|it| it.has_same_shared_part(&inputs));
         for agent in state.agents.keys() {
             let is_same =

@@ -56,7 +56,7 @@ pub enum AdminCommand {
     },
     /// Requests the status of all tasks that agents have.
     ReconcileImplicitly,
-    /// Gives up these hosts after a restore, unless they are connected.
+    /// Forgets these hosts after a restore, unless they are connected.
     ForgetLostHosts(BTreeSet<String>),
     /// Removes a host, reschedules its tasks and retires its agents.
     RemoveHost(HostRemoval),

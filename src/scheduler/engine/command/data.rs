@@ -45,6 +45,6 @@ pub struct IncomingTask {
     /// The directories that will be installed in the end.
     pub names: Vec<String>,
     pub incoming: Incoming,
-    /// Whether a backup job uses the deployed value of its secret, instead of the latest one.
+    /// Whether a backup job uses the deployed value of its secret, instead of the latest value.
     pub keeps_secret: bool,
 }

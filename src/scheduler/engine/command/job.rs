@@ -28,7 +28,7 @@ pub enum JobAction {
     Stop,
     /// Undoes a stop.
     Start,
-    /// The same, but with the values of secrets that the job had.
+    /// Starts a stopped job with the secret values that it had before, instead of the latest values.
     Resume,
     /// Ends the job in any state. Its data stays.
     Remove,
@@ -52,9 +52,9 @@ pub struct DeployCommand {
     pub change: Option<Command>,
     /// Describes the version that the change adds.
     pub message: Option<String>,
-    /// The deploy's jobs in this role and environment. They may hand their domains to this one.
+    /// The deploy's jobs in this role and environment. They may transfer their domains to this job.
     pub siblings: Vec<JobKey>,
-    /// Those that it has yet to change, including this one.
+    /// The jobs that the deploy has yet to change, including this job.
     pub remaining: Vec<JobKey>,
 }
 
@@ -63,11 +63,12 @@ pub struct DeployCommand {
 pub struct UndoCommand {
     /// The ID of the deploy.
     pub id: String,
-    /// The jobs that may go back.
+    /// The jobs that may be rolled back.
     pub jobs: Vec<JobKey>,
-    /// Without one, this is a revert, which keeps the current instance counts and secret values, and removes no job.
+    /// Without a failure, the command is a revert, which keeps the current instance counts and secret values, and
+    /// removes no job.
     pub failure: Option<DeployFailure>,
-    /// The jobs that the API does not let go back, each with its error message.
+    /// The jobs whose rollback the API has rejected, each with its error message.
     pub rejections: BTreeMap<JobKey, String>,
     /// The requesting user.
     pub user: String,
@@ -77,9 +78,9 @@ pub struct UndoCommand {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeployFailure {
     pub job: JobKey,
-    /// Whether the deploy has only checked that job.
+    /// Whether the deploy has only checked the failed job, without changing it.
     pub is_unchanged: bool,
-    /// The jobs that it has changed. Another deploy may have replaced the record of that.
+    /// The jobs that the deploy has changed. Another deploy may have overwritten the stored record of those changes.
     pub changed: Vec<JobKey>,
     /// Whether the client has run or awaited a batch job.
     pub has_run_batch: bool,

@@ -173,7 +173,8 @@ pub(super) fn moved(old: &DataPin, agent: &AgentId, host: &str) -> DataPin {
     pin
 }
 
-/// Forgets the directories of a lost agent that nobody will restore: those with `backup=False`, and replaced ones.
+/// Forgets the directories of a lost agent that nobody will restore: those with `backup=False`, and those that were
+/// replaced.
 pub(crate) fn forget_expendable(step: &mut Step<'_>, agent: &AgentId) {
     for old in Vec::from_iter(step.tables.data().on_agent(agent).cloned()) {
         let record = step.tables.job_record(&old.job);

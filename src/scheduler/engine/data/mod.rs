@@ -49,7 +49,7 @@ fn store(step: &mut Step<'_>, mut pin: DataPin) {
     }
 }
 
-/// Records the application of a job that is being removed, so that no other one takes its data for its own.
+/// Records the application of a job that is being removed, so that no other application adopts the job's data.
 pub(crate) fn follow_removal(step: &mut Step<'_>, record: &JobRecord) {
     if let Some(application) = record.application()
         && step.context.level >= EarlierState::LEVEL

@@ -297,7 +297,7 @@ impl Engine {
             return Err(format!("{other} is still using the repository"));
         }
         for other in super::rounds::preceding_tasks(&self.head, task.job()) {
-            // A database whose backup cannot start must not keep the files from being saved.
+            // A database whose backup cannot start must not block the backup of the files.
             if other.status.is_assigned() || self.could_start(now, other) {
                 return Err(format!("{} saves its database first", other.job()));
             }

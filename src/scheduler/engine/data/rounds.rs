@@ -1,7 +1,7 @@
-//! Rounds: the backups of an application that start together.
+//! Backup rounds: the backups of an application that start together.
 //!
 //! A round is not stored. It consists of the cron runs that have the same time. Its databases are saved before its
-//! other directories, so that no restored row lacks its file.
+//! other directories, so that every file that a restored row refers to is also restored.
 
 use crate::jobs::cron_runs;
 use crate::step::Step;
@@ -11,7 +11,7 @@ use aurora_storage::{Reply, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Returns the backup jobs in the application of `job`, including itself.
+/// Returns the backup jobs in the application of `job`, including `job`.
 fn jobs_beside<'t>(tables: &'t Tables, job: &JobKey) -> Vec<&'t CronJob> {
     let application = |key: &JobKey| Some(&tables.stored_record(key)?.application()?.name);
     let mut jobs = Vec::new();
@@ -37,8 +37,8 @@ fn runs_of<'t>(tables: &'t Tables, job: &JobKey, at: Timestamp) -> Vec<(&'t Cron
     runs
 }
 
-/// Returns when the round of a backup job's active run began. One that a user has started like any other cron job
-/// has none, so that a script which starts several in a row still gets them back together.
+/// Returns when the round of a backup job's active run began. A run that a user has started like any other cron job has
+/// no round, so that backups which a script starts in a row are still restored together.
 pub(crate) fn start_of(tables: &Tables, job: &JobKey) -> Option<Timestamp> {
     let cron = tables.cron_job(job)?;
     cron.job.task.runtime.backup.as_ref()?;
@@ -50,11 +50,11 @@ pub(crate) fn start_of(tables: &Tables, job: &JobKey) -> Option<Timestamp> {
     runs.iter().map(|(_, it)| it.decided).min()
 }
 
-/// What a backup job saves, in the order of a round.
+/// What a backup job saves. A round runs its backups in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Content {
     Dump,
-    /// Files among which its last run has found an SQLite database.
+    /// Files among which the job's last run found an SQLite database.
     Sqlite,
     Files,
 }
@@ -76,7 +76,7 @@ fn content_of(tables: &Tables, cron: &CronJob) -> Content {
     Content::Files
 }
 
-/// Returns the active tasks that come before those of `job` in its round.
+/// Returns the active tasks that must run before the tasks of `job` in its backup round.
 pub(super) fn preceding_tasks<'t>(tables: &'t Tables, job: &JobKey) -> Vec<&'t Arc<ScheduledTask>> {
     let mut tasks = Vec::new();
     if let Some(own) = tables.cron_job(job)
@@ -124,7 +124,7 @@ pub(crate) fn follow_end(step: &mut Step<'_>, job: &JobKey, at: Timestamp) {
     }
 }
 
-/// Starts backup jobs as one round, or none of them.
+/// Starts backup jobs as one round. If any job cannot start, none does.
 pub(super) fn start(
     step: &mut Step<'_>,
     jobs: &BTreeSet<JobKey>,

@@ -12,17 +12,17 @@ use std::sync::Arc;
 /// Whether the files in the sandbox of an `old` task can be copied into the data of a `new` one.
 pub fn can_seed(old: &TaskConfig, new: &TaskConfig) -> bool {
     let is_plain_service = |it: &TaskConfig| it.is_service && !it.container.has_image();
-    // The files of a kept working directory are data already.
+    // A kept working directory is already stored as data, so its files need no copy.
     new.runtime.has_clean_workdir
         && is_plain_service(old)
         && is_plain_service(new)
         && old.runtime.kept_workdir().is_none()
 }
 
-/// Whether an instance without a pin stays on the host of its old task, whatever room that has. `None` is a host that
-/// is not connected.
+/// Whether an instance without a pin stays on the host of its old task, regardless of that host's free resources.
+/// `None` is a host that is not connected.
 fn stays_on(host: Option<&AgentHost>, config: &TaskConfig) -> bool {
-    // Data of another job decides the host.
+    // A job that shares another job's data must run on the host of that data.
     if config.runtime.shared_data().next().is_some() {
         return false;
     }
@@ -30,7 +30,8 @@ fn stays_on(host: Option<&AgentHost>, config: &TaskConfig) -> bool {
     host.is_none_or(|it| mismatch(&Demand { config, need }, &it.candidate(), None).is_none())
 }
 
-/// Returns the paths of the directories that a running task would seed in an update to `next`, if it is on `host`.
+/// Returns the paths of the new data directories that an update to `next` would fill with the files of a running task
+/// on `host`.
 pub(crate) fn planned_paths<'c>(
     tables: &Tables,
     task: &ScheduledTask,
@@ -59,7 +60,8 @@ fn new_paths<'c>(tables: &Tables, next: &'c TaskConfig, instance: u32) -> Vec<&'
     links
 }
 
-/// Returns the last task that ran, if a deployed service that is not running gets data that could have had its files.
+/// Returns the last task that ran, if a deployed service gets new data while it is not running. That task's files could
+/// otherwise have been copied into the data.
 pub fn missed_task<'t>(tables: &'t Tables, next: &TaskConfig) -> Option<&'t ScheduledTask> {
     tables.job_record(&next.job)?;
     let earlier = tables
@@ -104,7 +106,8 @@ pub fn seed_task<'t>(tables: &'t Tables, task: &ScheduledTask) -> Option<&'t Sch
 }
 
 impl Engine {
-    /// Returns a pin without directories to the host that has the files for the new data of an unpinned task.
+    /// Returns a pin without directories, which binds an unpinned task to the host that has the initial files for its
+    /// new data.
     pub(super) fn seed_pin(&self, task: &ScheduledTask) -> Option<DataPin> {
         let source = source(&self.head, task)?;
         let agent = source.agent.as_ref()?;

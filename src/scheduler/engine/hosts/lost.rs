@@ -9,7 +9,7 @@ use aurora_model::{AgentId, Cause, ScheduleStatus};
 use aurora_storage::{Op, Tables};
 use std::collections::BTreeSet;
 
-/// Forgets the agents that are not connected, if they are of these hosts or another has taken their host's name.
+/// Forgets the disconnected agents that belong to these hosts, or whose host name another agent has taken.
 pub(crate) fn forget_disconnected(step: &mut Step<'_>, hosts: &BTreeSet<String>) {
     let others = step.tables.hosts().filter(|it| !hosts.contains(&it.host));
     let kept = BTreeSet::from_iter(others.map(|it| it.agent.clone()));
@@ -26,7 +26,7 @@ pub(crate) fn forget_removed(step: &mut Step<'_>, head: &Tables) {
 
 fn forget(step: &mut Step<'_>, is_lost: impl Fn(&AgentId) -> bool) {
     let tables = step.tables.clone();
-    // A lost host has no record if a new one has taken its name.
+    // A lost host has no record if a new host has taken its name.
     let mut agents = BTreeSet::from_iter(tables.loaded_agents());
     agents.extend(tables.data().iter().map(|it| &it.agent));
     for agent in agents.into_iter().filter(|it| is_lost(it)) {

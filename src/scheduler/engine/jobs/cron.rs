@@ -203,7 +203,7 @@ impl Engine {
             {
                 let job = task.job().clone();
                 self.close_cron_runs(now, &job);
-                // The next backup of a round has been waiting for this one.
+                // The next backup of the round has been waiting for this backup to end.
                 if task.config.runtime.backup.is_some() {
                     let soon = self.context.options.first_schedule_delay;
                     self.leader.pending.retry_soon(now.mono, soon);

@@ -51,7 +51,7 @@ pub(crate) fn trigger(
         Verdict::Start => start(step, &cron.job),
     };
     let cursor = match trigger {
-        // The repeat of a backup has the time of its round.
+        // A repeated backup has the start time of its round, which must not move the cursor back.
         CronTrigger::Schedule => at.max(cron.cursor),
         CronTrigger::User(_) => cron.cursor,
     };
@@ -230,7 +230,7 @@ fn finished(step: &Step<'_>, job: &JobKey, started: Timestamp) -> u32 {
     u32::try_from(succeeded.count()).unwrap_or(u32::MAX)
 }
 
-/// Returns when the first of the successful tasks of an ended run got its host.
+/// Returns the earliest time at which a successful task of an ended run was assigned to a host.
 pub(crate) fn first_success_began(
     step: &Step<'_>,
     job: &JobKey,
@@ -375,7 +375,7 @@ pub(crate) fn deschedule(step: &mut Step<'_>, job: &JobKey) -> Result<Reply, Rep
     Ok(Reply::ok())
 }
 
-/// Returns a cron job, unless a user cannot start it now.
+/// Returns a cron job, or the rejection if a user cannot start the job now.
 pub(crate) fn check_startable(step: &Step<'_>, job: &JobKey) -> Result<Arc<CronJob>, Reply> {
     if step.tables.stopped_cron_job(job).is_some() {
         return Err(Reply::invalid(format!(

@@ -133,7 +133,8 @@ pub fn check_port_conflicts(
     check_kept_ports(tables, config)
 }
 
-/// After a move that was interrupted or undone, two jobs of an application have the domain. Both must stay operable.
+/// Whether two jobs of an application both have the domain, because its move was interrupted or undone. Both jobs must
+/// stay operable.
 fn is_half_moved(tables: &Tables, job: &JobKey, other: &JobKey, domain: &String) -> bool {
     let (Some(own), Some(other)) = (tables.stored_record(job), tables.stored_record(other)) else {
         return false;

@@ -65,7 +65,8 @@ fn is_same_content(a: &Bundle, b: &Bundle) -> bool {
     a.path == b.path && a.digest == b.digest
 }
 
-/// The uploads that determine the content of the files in `bundle`. Removing one can uncover a file of another.
+/// The uploads that determine the content of the files in `bundle`. Removing an upload can uncover a file of another
+/// upload.
 fn layers<'a>(runtime: &'a RuntimeConfig, bundle: &Bundle) -> Vec<(&'a str, bool)> {
     let contains =
         |a: &Bundle, b: &Bundle| a.path == "." || Path::new(&b.path).starts_with(&a.path);
@@ -75,8 +76,8 @@ fn layers<'a>(runtime: &'a RuntimeConfig, bundle: &Bundle) -> Vec<(&'a str, bool
         if !contains(other, bundle) && !contains(bundle, other) {
             continue;
         }
-        // Hosts unpack a shared upload again whenever its time changes. An edit in `dist` must not do that to all of
-        // `.`, so only the presence of the other upload counts.
+        // Hosts unpack a shared upload again whenever its timestamp changes. An edit in `dist` must not make them
+        // unpack all of `.` again, so only the presence of the other upload counts.
         let identity = if runtime.has_clean_workdir {
             &other.path
         } else {

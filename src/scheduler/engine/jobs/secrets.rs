@@ -117,7 +117,7 @@ fn unused_versions(tables: &Tables, now: Now) -> Vec<Op> {
         return Vec::new();
     }
     let mut uses = tables.secret_uses(superseded.iter().map(|it| it.id.role.as_str()));
-    // A later job of a deploy may still fail, which returns the earlier ones to their old values.
+    // A later job of a deploy may still fail, which rolls the earlier jobs back to their old secret values.
     for record in tables.stored_records() {
         if let (Some(change), Some(target)) = (record.last_change(), record.earlier_version())
             && !change.is_superseded
@@ -155,7 +155,7 @@ impl Engine {
     }
 }
 
-/// Whether the task's agent may have accepted it without passing its secrets to an executor yet.
+/// Whether the task's agent may have accepted the task without passing the secrets to an executor yet.
 pub(crate) fn may_lack_secrets(task: &ScheduledTask) -> bool {
     task.status == ScheduleStatus::Starting && task.config.runtime.has_secrets()
 }

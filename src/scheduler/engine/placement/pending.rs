@@ -29,7 +29,7 @@ pub(crate) struct Group {
     pub(crate) nearest: NearestFit,
     /// The host index's change number when preemption last found no capacity.
     pub(crate) searched: Option<u64>,
-    /// Whether its last attempt left a task pending only in order to spread the job.
+    /// Whether the group's last placement attempt left a task pending only in order to spread the job.
     pub(crate) waits_for_hosts: bool,
 }
 

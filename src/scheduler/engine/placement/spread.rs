@@ -74,7 +74,7 @@ impl<'a> Spread<'a> {
 
 /// Whether a task should wait for hosts that are about to return, rather than join another instance of its service.
 ///
-/// That is so shortly after a cold start: all instances that run again are replacing ones that a shutdown has stopped.
+/// This applies shortly after a cold start, when all running instances replace tasks that a shutdown has stopped.
 pub(super) fn waits_for_hosts(room: &Room<'_>, task: &ScheduledTask) -> bool {
     let (tables, hosts) = (room.tables, &room.leader.hosts);
     // With `-offer_order`, the operator prefers packing to spreading.
@@ -108,7 +108,7 @@ fn is_in_service(host: &AgentHost) -> bool {
     host.connected && host.profile.state != AgentState::Draining
 }
 
-/// Whether the task's host, rather than the scheduler or a failure, has stopped its predecessor.
+/// Whether the task's predecessor was stopped by its host, rather than by the scheduler or a failure.
 fn follows_shutdown(tables: &Tables, task: &ScheduledTask) -> bool {
     let Some(ancestor) = task.ancestor.as_ref().and_then(|it| tables.task(it)) else {
         return false;

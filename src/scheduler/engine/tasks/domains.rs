@@ -4,7 +4,8 @@ use aurora_protocol::routes::Route;
 use aurora_storage::Tables;
 use std::collections::BTreeMap;
 
-/// Leaves each domain to the routes of one job: the one that got it last, as soon as it has a ready task for it.
+/// Keeps each domain in the routes of only one job: the job that claimed the domain last, once that job has a ready
+/// task.
 pub(super) fn assign(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
     let mut owners = BTreeMap::new();
     for route in by_port.values_mut().filter(|it| !it.domains.is_empty()) {

@@ -22,7 +22,7 @@ pub(crate) fn mode(tables: &Tables, task: &ScheduledTask) -> Option<StopMode> {
             .then_some(StopMode::FinishTransfers)
     };
     match task.status {
-        // The replacement is created only once this task has ended.
+        // A replacement is created only after this task has ended.
         Draining | Preempting | Restarting => Some(StopMode::CloseConnections),
         Killing if task.is_secondary => {
             let successor = tables.active_instance(task.job(), task.instance);

@@ -39,7 +39,7 @@ pub(crate) struct ActiveUpdates {
     pub(crate) traffic: BTreeMap<AgentId, (Vec<TaskTraffic>, Instant)>,
     /// The results of the tasks' first probes.
     pub(crate) visits: imbl::OrdMap<JobKey, imbl::OrdMap<TaskId, Visit>>,
-    /// Examples of the requests that have failed the latest such update of each job.
+    /// For each job, examples of the failed requests that last caused an update to fail.
     pub(crate) failed_requests: imbl::OrdMap<JobKey, (UpdateKey, Vec<RequestExample>)>,
     pub(super) has_new_failed_requests: bool,
     marked: BTreeMap<JobKey, BTreeSet<InstanceId>>,

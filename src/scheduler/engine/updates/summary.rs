@@ -1,10 +1,11 @@
-//! Describes what a watch has seen. The text is stored with the update, so it names no path of a visitor.
+//! Summarizes the requests during an update's watch period. The text is stored with the update, so it contains no
+//! request paths.
 
 use aurora_model::{RuntimeConfig, Visit};
 use aurora_policy::requests::describe_failures;
 use aurora_policy::update::Evidence;
 
-/// Returns the figures of a version that has failed requests.
+/// Describes the request counts of a version that has failed its watch.
 pub(super) fn failed(evidence: &Evidence) -> String {
     let (new, old) = (evidence.new_tally(), evidence.old_tally());
     let kinds = describe_failures(&evidence.new_outcomes());
@@ -18,7 +19,7 @@ pub(super) fn failed(evidence: &Evidence) -> String {
     )
 }
 
-/// Returns the figures of a version that stays.
+/// Describes the request counts of a version that is not rolled back.
 pub(super) fn passed(evidence: &Evidence, is_revert: bool) -> String {
     let (unavailable, responses) = (evidence.possible_maintenance(), evidence.new.responses);
     if unavailable > responses / 2 {

@@ -1,6 +1,6 @@
 //! Judges a new version by the requests that the forwarders report.
 //!
-//! This is soft state. Each report has all of a host's counts, and is repeated to a new leader.
+//! This is soft state. Each traffic report has all of a host's counts, and is repeated to a new leader.
 
 use super::super::Engine;
 use super::summary;
@@ -22,7 +22,7 @@ use crate::timeouts;
 #[derive(Default)]
 struct Reports<'a> {
     evidence: Evidence,
-    /// All requests to the new version. The evidence has only the latest.
+    /// All requests to the new version. `evidence` has only the latest requests.
     total: Traffic,
     examples: Vec<&'a RequestExample>,
     /// The new task with the most suspicious requests in one report, and their number.
@@ -47,7 +47,8 @@ impl Engine {
         }
     }
 
-    /// Keeps the result of a task's probe for as long as the task's record: an update may stop it before it compares.
+    /// Keeps a task's probe result as long as the task's record, because an update may stop the task before it compares
+    /// the results.
     pub(crate) fn record_visit(&mut self, report: &TaskReport) {
         if let (Some(visit), Some(task)) = (report.visit, self.head.task(&report.task)) {
             let visits = self.leader.updates.visits.entry(task.job().clone());
@@ -101,7 +102,7 @@ impl UpdatedJob<'_> {
                 found.evidence.has_old_responded |= count.has_responded;
             } else if self.is_on_trial(task) {
                 found.evidence.new += count.traffic;
-                // An agent of 0.7.0 reports no total.
+                // An agent of release 0.7.0 reports no total.
                 found.total += if count.total == Traffic::default() {
                     count.traffic
                 } else {
@@ -145,13 +146,14 @@ impl UpdatedJob<'_> {
         let serving = self
             .active_tasks()
             .filter(|it| it.status == ScheduleStatus::Running && self.is_on_trial(it));
-        // Traffic switches only once the last one is ready.
+        // Traffic switches only once the last new task is ready.
         let since = serving.filter_map(|it| it.last_event_at()).max();
         let watched = since.map_or(Duration::ZERO, |at| self.age(at));
         evidence.verdict(watched)
     }
 
-    /// Whether the update returns to an earlier version. Undoing that would bring back what the user has rejected.
+    /// Whether the update returns to an earlier version. Rolling such an update back would restore the version that the
+    /// user has rejected.
     fn is_revert(&self) -> bool {
         let key = self.record.key();
         let current = self
@@ -162,7 +164,7 @@ impl UpdatedJob<'_> {
         current.is_some_and(|it| it.reverts_to != 0 && it.update.as_ref() == Some(&key.id))
     }
 
-    /// Whether the requests of a task say something about the new version.
+    /// Whether the requests to a task count toward the verdict on the new version.
     fn is_on_trial(&self, task: &ScheduledTask) -> bool {
         if self.record.update().desired_config(task.instance) != Some(&task.config) {
             return false;
@@ -178,7 +180,7 @@ impl UpdatedJob<'_> {
         }
     }
 
-    /// Returns the hosts that may have requests of this update to report, and for how long each has been silent.
+    /// Returns the hosts that may have requests of this update to report, and for how long each host has not reported.
     fn silent_hosts(&self) -> &[(AgentId, Duration)] {
         self.silent_hosts.get_or_init(|| self.find_silent_hosts())
     }
@@ -194,7 +196,7 @@ impl UpdatedJob<'_> {
         let mut silent = Vec::new();
         for (agent, (counts, at)) in &self.engine.leader.updates.traffic {
             let silence = self.now().since(*at);
-            // A host that fell silent before the update began has no route to the new version.
+            // A host that stopped reporting before the update began has no route to the new version.
             if silence > self.age(self.record.created()) {
                 continue;
             }
@@ -219,8 +221,8 @@ impl UpdatedJob<'_> {
         self.age(self.record.created()) > self.term_age()
     }
 
-    /// Whether the verdict needs more requests, or those that failed on a silent host, without a leader or during a
-    /// pause may still be reported.
+    /// Whether the verdict must wait: it needs more requests, or failed requests may still be reported from a silent
+    /// host, from a time without a leader, or from a pause.
     pub(super) fn waits_for_counts(&self) -> bool {
         if !self.record.watches_traffic() {
             return false;
@@ -232,7 +234,7 @@ impl UpdatedJob<'_> {
         if *self.has_open_verdict.get_or_init(is_open) {
             return true;
         }
-        // A host that has only just fallen silent may reconnect with failed requests.
+        // A host that has only just stopped reporting may reconnect and report failed requests.
         let mut silent = self.silent_hosts().iter();
         if silent.any(|(_, silence)| *silence < RECONNECT_GRACE) {
             return true;
@@ -276,7 +278,7 @@ impl UpdatedJob<'_> {
         })
     }
 
-    /// Returns a few of the requests that have failed the update, if that is the `outcome`.
+    /// Returns a few of the failed requests, if `outcome` is that the update fails because of them.
     pub(super) fn failed_requests(&self, outcome: &TurnOutcome) -> Option<Vec<RequestExample>> {
         if !matches!(outcome, TurnOutcome::Failed(it) if it.cause == UpdateFailureCause::FailedRequests)
         {
@@ -292,7 +294,7 @@ impl UpdatedJob<'_> {
         Some(list)
     }
 
-    /// Returns what the watch of a successful update has seen, and what it has missed.
+    /// Summarizes what the watch period of a successful update has observed, and what it could not observe.
     pub(super) fn watch_summary(&self) -> Option<String> {
         let mut notices = Vec::new();
         for (agent, _) in self.silent_hosts() {
@@ -319,7 +321,7 @@ impl UpdatedJob<'_> {
         (!notices.is_empty()).then(|| notices.join("; "))
     }
 
-    /// Returns the figures behind [`Self::judge_traffic`].
+    /// Returns the request counts behind [`Self::judge_traffic`].
     pub(super) fn describe_traffic(&self) -> String {
         summary::failed(&self.reports().evidence)
     }

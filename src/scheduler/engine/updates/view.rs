@@ -26,7 +26,7 @@ pub(super) struct UpdatedJob<'a> {
     forecast: OnceCell<Forecast>,
     pub(super) is_batch_ready: OnceCell<bool>,
     pub(super) silent_hosts: OnceCell<Vec<(AgentId, Duration)>>,
-    /// Whether the requests keep the instances from completing.
+    /// Whether the instances cannot complete yet, because the verdict on their requests is still open.
     pub(super) has_open_verdict: OnceCell<bool>,
     /// Whether one more replacement of a switch fits.
     has_room: OnceCell<bool>,

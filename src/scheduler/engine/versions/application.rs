@@ -120,7 +120,7 @@ fn record_change(
     change
 }
 
-/// Changes what a job records about its application, if it has one.
+/// Changes what a job records about its application, if the job belongs to an application.
 pub(super) fn edit(step: &mut Step<'_>, job: &JobKey, change: impl FnOnce(&mut Application)) {
     if let Some(record) = step.tables.stored_record(job).cloned()
         && let Some(mut application) = record.application().cloned()
@@ -151,7 +151,8 @@ pub(crate) fn follow_data_removal(step: &mut Step<'_>, pin: &DataPin, name: &str
     }
 }
 
-/// Marks the batch jobs that fill a directory which starts empty. The others must not run again over kept data.
+/// Marks as due the batch jobs that fill a directory which starts empty. Other batch jobs must not run again on
+/// existing data.
 pub(crate) fn mark_data_users(step: &mut Step<'_>, owner: &JobKey, name: &String) {
     for record in Vec::from_iter(step.tables.stored_records().cloned()) {
         let (job, current) = (record.key(), record.current());
@@ -175,8 +176,9 @@ pub(crate) fn mark_data_users(step: &mut Step<'_>, owner: &JobKey, name: &String
     }
 }
 
-/// Marks the deployed batch jobs beside `job`. The job may have no record, so the plan decides whether it is part of
-/// their application. Data that was restored to its state at `time` has the effects of the runs before that.
+/// Records in the deployed batch jobs of its environment that the data of `job` was replaced. `job` may have no record,
+/// so the plan decides whether it is part of their application. Data that was restored to its state at `time` has the
+/// effects of the runs before that time.
 pub(crate) fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey, time: Option<Timestamp>) {
     let claims = step
         .tables
@@ -198,14 +200,15 @@ pub(crate) fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey, time: Option
             }
             application.replaced_data.insert(job.clone());
         } else if time <= application.replaced_at && record.last_success() <= oldest {
-            // An earlier replacement is undone, in all directories. A later state would lack the run's effect too.
+            // This restore undoes an earlier replacement of the data, in all directories. A state from after that
+            // replacement would also lack the run's effect.
             application.replaced_data.remove(job);
         }
         set(step, &record, Some(application));
     }
 }
 
-/// Clears the marks of a batch job, all of whose instances run again.
+/// Clears the marks that make a batch job due, once all its instances run again.
 pub(super) fn follow_run(step: &mut Step<'_>, job: &JobKey) {
     edit(step, job, |it| it.replaced_data.clear());
 }

@@ -66,7 +66,7 @@ fn check_not_updating(step: &Step<'_>, job: &JobKey) -> Result<(), Reply> {
     Err(Reply::with(ReplyCode::JobUpdatingError, message))
 }
 
-/// Rejects a new update unless it can take over from the active one, if there is any.
+/// Rejects a new update unless it can take over from the active update, if there is one.
 pub(super) fn check_replaceable(step: &Step<'_>, job: &JobKey) -> Result<(), Reply> {
     match step.tables.updates().active_of(job) {
         Some(update) if update.is_replaceable() => Ok(()),
@@ -651,7 +651,7 @@ fn start(
             (0..current.job.instance_count).collect()
         }
     };
-    // Only a stopped job's values are certain to be stored still.
+    // The old secret values are certain to still be stored only if the job is stopped.
     let job = if keeps_secrets && step.tables.is_stopped(record) {
         current.job.clone()
     } else {

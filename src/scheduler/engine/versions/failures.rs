@@ -36,7 +36,7 @@ impl Engine {
         }
     }
 
-    /// Remembers the verdicts on requests, which leave no trace in the tables either.
+    /// Records the versions whose requests are failing, which the tables do not show.
     pub(crate) fn record_failing_versions(&mut self, jobs: FailingVersions) {
         let failing = &mut self.context.failing_versions;
         for (job, version) in jobs {
@@ -71,8 +71,8 @@ pub(super) fn demote_if_failing(step: &mut Step<'_>, version: &JobVersion) {
     }
 }
 
-/// Rejects a `target` that the user has not named, if it was failing its requests. It may still be the best one, since
-/// the cause can lie elsewhere.
+/// Rejects a default revert `target` whose requests were failing. The user can still name that version, because the
+/// cause may lie elsewhere.
 pub(super) fn check_default_target(
     step: &Step<'_>,
     record: &JobRecord,

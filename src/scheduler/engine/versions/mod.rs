@@ -255,7 +255,7 @@ fn submit(step: &mut Step<'_>, mut new: JobVersion) {
 fn evict(step: &mut Step<'_>, record: &JobRecord) {
     let mut good: Vec<&JobVersion> = Vec::new();
     for (newer, version) in (1..).zip(record.versions().iter().rev()) {
-        // Each failed deploy may leave a copy of the version that it returned to.
+        // Each failed deploy may leave a copy of the version that it rolled back to, so count equal versions once.
         let has_worked = version.is_good && !version.has_failed_requests;
         let is_target = has_worked && !good.iter().any(|it| it.matches(&version.job));
         good.extend(is_target.then_some(&**version));

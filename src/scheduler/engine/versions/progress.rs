@@ -1,4 +1,4 @@
-//! Records how far a deploy has come, and what each job had before it.
+//! Records the progress of a deploy, and the state of each job before the deploy.
 
 use super::application::edit;
 use crate::command::{Command, DeployCommand, JobAction, UpdateCommand};
@@ -38,8 +38,8 @@ pub(super) fn earlier_state(tables: &Tables, job: &JobKey) -> EarlierState {
     }
 }
 
-/// Decides what becomes of the last change of a job that a deploy has found unchanged. That deploy relies on the job's
-/// version, so the failure of the earlier one must not take it away.
+/// Updates the last change of a job that a deploy has found unchanged. This deploy relies on the job's version, so a
+/// failure of the earlier deploy must not roll that version back.
 pub(super) fn follow_confirmation(step: &mut Step<'_>, command: &DeployCommand) {
     let tables = step.tables.clone();
     let Some(record) = tables.stored_record(&command.job) else {
@@ -69,14 +69,14 @@ pub(super) fn follow_confirmation(step: &mut Step<'_>, command: &DeployCommand) 
             edit(step, record.key(), take_over);
         }
     } else if record.current().kind() == JobKind::Batch {
-        // This only prevents rollbacks, so any later deploy does it.
+        // Taking over a batch job's change only prevents rollbacks, so any later deploy may do so.
         edit(step, &command.job, take_over);
     } else {
         supersede(step, &command.job);
     }
 }
 
-/// Whether a deploy continues the one that has made `change`.
+/// Whether a deploy continues the earlier deploy that made `change`.
 fn is_continued(step: &Step<'_>, command: &DeployCommand, change: &DeployedChange) -> bool {
     let tables = &step.tables;
     let (mut is_recent, mut has_rest) = (false, change.missing_job.is_some());
@@ -88,7 +88,8 @@ fn is_continued(step: &Step<'_>, command: &DeployCommand, change: &DeployedChang
             .pending_change()
             .is_some_and(|it| it.is_open && it.deploy == change.deploy);
     }
-    // A deploy that does more is a release of its own. Its undo would return only a part of the earlier one.
+    // A deploy that changes more than the leftover jobs is a separate release. Its undo would roll back only a part of
+    // the earlier deploy.
     let is_left_over = |job: &JobKey| match tables
         .stored_record(job)
         .filter(|it| it.application().is_some())
@@ -103,7 +104,7 @@ fn is_continued(step: &Step<'_>, command: &DeployCommand, change: &DeployedChang
     is_recent && has_rest && command.remaining.iter().all(is_left_over)
 }
 
-/// Whether a deploy, or the one that it continues, has run one of its batch jobs.
+/// Whether a deploy, or the earlier deploy that it continues, has run one of its batch jobs.
 pub(super) fn has_run_batch(tables: &Tables, command: &DeployCommand) -> bool {
     let passed = command
         .siblings
@@ -113,7 +114,7 @@ pub(super) fn has_run_batch(tables: &Tables, command: &DeployCommand) -> bool {
         if let (Some(application), Some(change)) = (record.application(), record.last_change())
             && record.current().kind() == JobKind::Batch
         {
-            // A concurrent deploy may have continued it too, under its own ID.
+            // A concurrent deploy may have continued the same change, under its own ID.
             let is_continued = change.earlier.is_some()
                 && !change.is_superseded
                 && application.confirmed_at >= Some(change.at);
@@ -125,7 +126,7 @@ pub(super) fn has_run_batch(tables: &Tables, command: &DeployCommand) -> bool {
     false
 }
 
-/// Clears the marks of a failed deploy whose undo has left no mix of versions.
+/// Clears the pending changes of a failed deploy whose undo has left no mix of versions.
 pub(super) fn forget_undone(step: &mut Step<'_>, job: &JobKey) {
     let tables = step.tables.clone();
     let is_closed = |it: &&JobRecord| it.pending_change().is_some_and(|it| !it.is_open);
@@ -146,7 +147,8 @@ pub(super) fn forget_undone(step: &mut Step<'_>, job: &JobKey) {
     }
 }
 
-/// Ends the deploy of the application of `job`. After a failure, the marks remain, because the undo can fail too.
+/// Ends the deploy of the application of `job`. After a failure, the pending changes stay recorded, because the undo
+/// can fail too.
 pub(super) fn end(step: &mut Step<'_>, job: &JobKey, has_failed: bool) {
     for record in step.tables.clone().application_of(job) {
         edit(step, record.key(), |it| {
@@ -161,7 +163,8 @@ pub(super) fn end(step: &mut Step<'_>, job: &JobKey, has_failed: bool) {
     }
 }
 
-/// Marks the jobs that a deploy has yet to change, and its own job unless that is done.
+/// Records a pending change for each job that a deploy has yet to change, including its current job unless that job is
+/// done.
 pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, application: &str) {
     let changes = step
         .tables
@@ -170,7 +173,8 @@ pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, applica
     let own = changes
         .filter(|it| it.missing_job.is_some() || command.id.is_some() && it.deploy == command.id);
     let start = own.map(|it| it.at).min().unwrap_or(step.now.wall);
-    // The confirmations of a deploy precede its first change, and must all find the marks of the previous one.
+    // A deploy confirms its unchanged jobs before its first change. Those confirmations must still find the pending
+    // changes of the previous deploy.
     for job in command
         .remaining
         .iter()
@@ -187,7 +191,7 @@ pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, applica
         });
     }
     for record in step.tables.clone().application_of(&command.job) {
-        // The awaited job exists now, or has left the file.
+        // The job that the deploy had yet to create exists now, or was removed from the job file.
         if let Some(awaited) = record.last_change().and_then(|it| it.missing_job.as_ref())
             && (*awaited == command.job
                 || *record.key() == command.job && !command.siblings.contains(awaited))
@@ -204,7 +208,7 @@ pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, applica
     }
 }
 
-/// Notes the removal of a job with its application's last change, so that a revert of that can name it.
+/// Records the removal of a job in its application's last change, so that a revert of that change can report the job.
 pub(super) fn follow_removal(step: &mut Step<'_>, job: &JobKey) {
     let tables = step.tables.clone();
     let others = tables.application_of(job).filter(|it| it.key() != job);
@@ -217,12 +221,12 @@ pub(super) fn follow_removal(step: &mut Step<'_>, job: &JobKey) {
     }
 }
 
-/// Records that a job has what was last requested for it.
+/// Records that the last change requested for a job is complete.
 pub(super) fn complete(step: &mut Step<'_>, job: &JobKey) {
     edit(step, job, |it| it.pending = None);
 }
 
-/// Keeps the failure of a job's last deploy from undoing what `command` does to that job.
+/// Prevents a failure of a job's last deploy from undoing what `command` does to that job.
 pub(super) fn follow_command(step: &mut Step<'_>, command: &Command) {
     let job = match command {
         Command::AddInstances { job, .. } | Command::DescheduleCronJob { job, .. } => job,
@@ -235,7 +239,8 @@ pub(super) fn follow_command(step: &mut Step<'_>, command: &Command) {
     supersede(step, job);
 }
 
-/// Keeps a failure of its deploy from undoing a job's last change. Without an earlier state, that cannot happen anyway.
+/// Prevents a failed deploy from undoing the job's last change. A change without an earlier state cannot be undone
+/// anyway.
 pub(super) fn supersede(step: &mut Step<'_>, job: &JobKey) {
     edit(step, job, |it| {
         if let Some(change) = &mut it.last_change {

@@ -103,7 +103,7 @@ fn restore_service(
     let message = format!("Revert to version {}: {cause}", target.number);
     if let Some(update) = control::roll_to(step, &config, &instances, settings, message, user)? {
         record_update(step, &update, earlier.count, target.number);
-        // Should this update fail, the version becomes current and good again.
+        // Mark the undone version as bad. If this update fails, that version becomes current and good again.
         let undone = record.current();
         if undone.is_good && undone.number != target.number {
             failures::set_good(step, JobVersion::clone(undone), false);
@@ -112,7 +112,7 @@ fn restore_service(
     Ok(())
 }
 
-/// A task would silently get the current value of a secret whose earlier one is gone.
+/// Rejects a `target` whose secret values are no longer stored. Its tasks would silently get the current values.
 fn check_secrets(step: &Step<'_>, target: &JobVersion) -> Result<(), Reply> {
     for secret in target.job.task.runtime.secret_refs() {
         let id = SecretId::of(&target.job.key, &secret.name);

@@ -20,7 +20,7 @@ const AHEAD: &str =
     "an earlier deploy changed it and did not finish, so the versions may be mixed now";
 const UNRELATED: &str = "this deploy did not change the job that failed";
 
-/// Returns each job to what it had before the deploy, or names the obstacle.
+/// Rolls each job back to its state before the deploy, or reports why that is not possible.
 pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, Reply> {
     let subject = "Undoing a deploy";
     if let Some(rejection) = step
@@ -36,7 +36,7 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
         .as_ref()
         .and_then(|it| deploy.common_obstacle(&tables, it));
     let (mut reply, mut results) = (Reply::ok(), Vec::new());
-    // A job gives a domain back only if its former owner has got it again, so those go first.
+    // A job releases a domain only after the former owner has claimed it again, so roll back the former owners first.
     let mut order = Vec::from_iter(deploy.changes.values());
     order.sort_by_cached_key(|it| deploy.former_domain_owners(it).next().is_some());
     for changed in order {
@@ -46,7 +46,7 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
         match &command.failure {
             Some(_) if changed.is_batch() => {}
             Some(failure) => results.push(deploy.roll_back(step, changed, failure, obstacle)),
-            // A rejection discards the whole step: a part would be a mix of versions that has never run.
+            // A rejection discards the whole step: a partial undo would leave a mix of versions that has never run.
             None => results.push(deploy.revert(step, changed, obstacle, &mut reply)?),
         }
     }
@@ -77,7 +77,8 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
     Ok(reply.with_result(ReplyResult::Undo(results)))
 }
 
-/// Whether a job is back on the domains that it had before its last deploy. An update on the way there may still fail.
+/// Whether a job has the domains that it had before its last deploy again. An update that is still restoring them may
+/// fail.
 fn has_domains_again(tables: &Tables, job: &JobKey) -> bool {
     let Some(record) = tables.stored_record(job) else {
         return false;
@@ -124,7 +125,7 @@ impl Changed<'_> {
         self.record.current().kind() == JobKind::Batch
     }
 
-    /// The new version may have changed its data in a way that the old one cannot read.
+    /// Whether the job has data, which the new version may have changed in a way that the old version cannot read.
     fn has_data(&self) -> bool {
         !self.record.current().job.task.runtime.data.is_empty()
     }
@@ -136,7 +137,7 @@ impl Changed<'_> {
         )
     }
 
-    /// Whether a person, a coordinator or a newer deploy decides what the job runs.
+    /// Whether a user, an update coordinator or a newer deploy has taken control of the job.
     fn is_taken_over(&self) -> bool {
         use UpdateStatus::{Aborted, RollBackPaused, RollForwardAwaitingPulse, RollForwardPaused};
         let is_superseded = self.change.is_superseded && !InjectedBug::UndoLaterChanges.is_on();
@@ -150,7 +151,7 @@ impl Changed<'_> {
     /// Returns the version to which a revert of the deploy takes the job.
     fn revert_target(&self) -> Result<u32, &'static str> {
         let current = self.record.current();
-        // Without an earlier state that has passed its watch, the target is that of a rollback.
+        // If the earlier state had not passed its watch period, use the version that a rollback would return to.
         let earlier = self.change.earlier.as_ref().filter(|it| !it.was_updating);
         let target = earlier.map_or(current.replaces, |it| it.version);
         if self.is_batch() {
@@ -181,7 +182,7 @@ struct Deploy<'a> {
 
 impl<'a> Deploy<'a> {
     fn find(tables: &'a Tables, command: &'a UndoCommand) -> Self {
-        // Another role could have used the same ID.
+        // Another role could have used the same deploy ID.
         let roles = BTreeSet::from_iter(command.jobs.iter().map(JobKey::role));
         let mut changes = BTreeMap::new();
         for record in tables.stored_records() {
@@ -205,7 +206,8 @@ impl<'a> Deploy<'a> {
         Self { command, changes }
     }
 
-    /// Names the jobs that a revert does not cover, although the earlier versions ran beside another state of them.
+    /// Lists the jobs that a revert does not cover, although they were in a different state when the earlier versions
+    /// ran.
     fn beyond_revert(&self, tables: &Tables) -> Vec<UndoneJob> {
         let mut found = BTreeMap::new();
         let mut starts = BTreeMap::new();
@@ -316,7 +318,7 @@ impl<'a> Deploy<'a> {
         result.unwrap_or_else(|it| left(job, &format!("of an error ({})", it.messages.join(" "))))
     }
 
-    /// Returns what keeps all jobs on their new versions.
+    /// Returns the reason, if any, why none of the jobs can be rolled back.
     fn common_obstacle(&self, tables: &Tables, failure: &DeployFailure) -> Option<&'static str> {
         let own = self.changes.get(&failure.job);
         let last = tables
@@ -325,7 +327,7 @@ impl<'a> Deploy<'a> {
         let is_taken_over = match own {
             Some(changed) => changed.is_taken_over(),
             None if failure.changed.contains(&failure.job) => true,
-            // A concurrent deploy has changed that job first, and relies on the others.
+            // A concurrent deploy changed the failed job first, and relies on the new versions of the other jobs.
             None => {
                 last.is_some_and(|last| self.changes.values().any(|it| it.change.at <= last.at))
             }
@@ -362,7 +364,7 @@ impl<'a> Deploy<'a> {
         owners.map(JobRecord::key)
     }
 
-    /// Takes one job back to `version`. A rejection leaves the step as it was.
+    /// Rolls one job back to `version`. A rejection leaves the step as it was.
     fn apply(
         &self,
         step: &mut Step<'_>,
@@ -388,7 +390,7 @@ impl<'a> Deploy<'a> {
         })
     }
 
-    /// Keeps later deploys from continuing this one, in the applications in which the caller may revert a job.
+    /// Prevents later deploys from continuing this deploy, in each application in which the caller may revert a job.
     fn end(&self, step: &mut Step<'_>, before: &Tables) {
         let UndoCommand {
             jobs, rejections, ..
@@ -407,7 +409,7 @@ impl<'a> Deploy<'a> {
                 continue;
             };
             progress::supersede(step, job);
-            // A job that the undo has removed no longer leads to the others.
+            // The application's other jobs cannot be found through a job that the undo has removed.
             let is_member = step
                 .tables
                 .stored_record(job)

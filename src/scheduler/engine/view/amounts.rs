@@ -28,7 +28,7 @@ impl MaxResources {
 
     /// Compares the requested amount of a resource with what the hosts have.
     pub fn explain(&self, kind: ResourceKind, requested: &Resources) -> String {
-        // Otherwise the zeros would blame the job's memory.
+        // Without any offers, the usual message would wrongly blame the job's memory request.
         if self.total == Resources::default() {
             return "no host offers anything, as when its disk is full; see 'aurora host list'"
                 .to_owned();

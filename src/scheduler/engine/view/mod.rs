@@ -162,7 +162,8 @@ pub struct View {
     pub is_outranked: bool,
     /// Running tasks that are unknown to a log without jobs, with their agents.
     pub unknown_tasks: BTreeMap<TaskId, AgentId>,
-    /// Examples of the requests that have failed an update of each job. Only readers of its logs may see them.
+    /// For each job, examples of the failed requests that caused an update to fail. Only callers who may read the job's
+    /// logs may see them.
     pub failed_requests: imbl::OrdMap<JobKey, (UpdateKey, Vec<RequestExample>)>,
     /// The results of the tasks' first probes.
     pub visits: imbl::OrdMap<JobKey, imbl::OrdMap<TaskId, aurora_model::Visit>>,

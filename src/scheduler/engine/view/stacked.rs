@@ -6,7 +6,7 @@ use crate::placement::fixed_ports;
 use aurora_model::{AgentState, Container, MaintenanceMode, ScheduledTask, TaskConfig};
 use aurora_policy::placement::{Demand, evaluate};
 
-/// Bounds the work for a job that its constraints bind to one host of a large cluster.
+/// Bounds the work for a job whose constraints bind it to one host of a large cluster.
 const HOSTS_MAX: usize = 100;
 
 impl Forecast {
@@ -43,7 +43,7 @@ impl Forecast {
     }
 }
 
-/// Whether an instance might miss its files on another host, or write to a second copy there.
+/// Whether an instance might lack its files on another host, or write to a second copy there.
 fn uses_files_of_its_host(config: &TaskConfig) -> bool {
     let has_volumes = match &config.container {
         Container::Mesos { volumes, .. } => !volumes.is_empty(),

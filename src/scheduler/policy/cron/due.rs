@@ -109,7 +109,7 @@ pub fn catch_up_window(config: &TaskConfig, default: Duration) -> Result<Duratio
     let mut metadata = config.metadata.iter();
     match metadata.find(|metadata| metadata.key == CATCH_UP_KEY) {
         Some(metadata) => parse_duration(&metadata.value),
-        // A late backup is better than none.
+        // A backup has no start deadline, because a late backup is better than none.
         None if config.runtime.kind() == TaskKind::Backup => Ok(Duration::MAX),
         None => Ok(default),
     }

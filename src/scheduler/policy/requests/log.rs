@@ -9,14 +9,14 @@ use aurora_model::Outcomes;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The number of periods with requests that are judged.
+/// The size of the sliding window, in periods that had requests.
 const WINDOW_PERIODS: u32 = 18;
-/// The usual share of failures follows about this many periods with requests.
+/// The baseline failure rate is a moving average over about this many periods with requests.
 const USUAL_PERIODS: f64 = 360.0;
-/// A recovery needs as many requests as would have had this many failures.
+/// A recovery needs enough requests that the earlier failure rate would have produced this many failures.
 const RECOVERY_FAILURES: f64 = 25.0;
 
-/// The log of one service.
+/// The recent requests of one service.
 #[derive(Clone, Debug)]
 pub struct RequestLog {
     failures: Detector,
@@ -33,17 +33,18 @@ impl Default for RequestLog {
 }
 
 impl RequestLog {
-    /// Returns the errors, broken responses and given up requests, if there are too many.
+    /// Returns the ongoing failures, if there are too many server errors, broken responses and abandoned requests.
     pub fn failing(&self) -> Option<&Failing> {
         self.failures.failing.as_ref()
     }
 
-    /// Returns the 4xx statuses, if there are too many. Visitors can cause those.
+    /// Returns the ongoing rejections, if there are too many 4xx responses. Visitors can cause such responses.
     pub fn rejecting(&self) -> Option<&Failing> {
         self.rejections.failing.as_ref()
     }
 
-    /// Whether the requests to a version show that it works. A log that is new may know neither that nor a failure.
+    /// Whether the requests to a version show that it works. A new log may have too few requests to show either success
+    /// or failure.
     pub fn is_working(&self, version: u32) -> bool {
         let detector = &self.failures;
         let latest = detector.kind.tally_for_recovery(&sum(&detector.window));
@@ -52,13 +53,14 @@ impl RequestLog {
         detector.version == version && detector.failing.is_none() && is_clean
     }
 
-    /// Records that the current version was deployed while this log was kept, even if none before it had a request.
+    /// Records that the current version was deployed while this log was kept, even if no earlier version had a request.
     pub fn note_deploy(&mut self) {
         self.failures.has_seen_deploy = true;
         self.rejections.has_seen_deploy = true;
     }
 
-    /// Adds requests to a version. A replaced one is ignored once the `current` one has had a request.
+    /// Records requests to a version. Requests to a replaced version are ignored once the `current` version has had a
+    /// request.
     pub fn record(&mut self, now: Instant, version: u32, outcomes: Outcomes, current: u32) {
         if outcomes == Outcomes::default() {
             return;
@@ -74,7 +76,7 @@ impl RequestLog {
     }
 }
 
-/// A time in which a service fails its requests.
+/// A span of time in which a service's requests are failing.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Failing {
     /// The version that has failed last.
@@ -84,13 +86,13 @@ pub struct Failing {
     /// Whether the previous version failed as often.
     is_inherited: bool,
     since: Instant,
-    /// The time from its first request to its latest.
+    /// The time from the first request of this incident to the latest.
     pub span: Duration,
-    /// The requests to `version` in that time.
+    /// The requests to `version` during this incident.
     pub outcomes: Outcomes,
     /// Whether most of the latest requests have failed.
     pub is_severe: bool,
-    /// The share of failures up to the latest one.
+    /// The failure rate up to the latest failure.
     share: f64,
     kind: Kind,
 }
@@ -100,7 +102,8 @@ impl Failing {
         self.kind.tally(&self.outcomes)
     }
 
-    /// Whether the failures are no evidence against `version`: they are inherited, or look like maintenance.
+    /// Whether the failures may not be caused by `version`: the previous version had them too, or they look like
+    /// maintenance.
     pub fn may_predate_version(&self) -> bool {
         self.is_inherited || self.is_maintenance()
     }
@@ -111,7 +114,7 @@ impl Failing {
     }
 }
 
-/// What a detector takes for a failure.
+/// The outcomes that a detector counts as failures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Failures,
@@ -129,7 +132,7 @@ impl Kind {
         }
     }
 
-    /// Also counts the failures that are no reason to open a problem.
+    /// Like [`Self::tally`], but also counts the failures that keep a problem open without being able to open one.
     fn tally_for_recovery(self, outcomes: &Outcomes) -> Tally {
         let mut tally = self.tally(outcomes);
         if self == Self::Failures {
@@ -159,16 +162,16 @@ fn period_number(at: Instant) -> u64 {
     at.since(Instant::ZERO).as_secs() / timeouts::REQUESTS_PERIOD.as_secs()
 }
 
-/// Compares the latest requests to a version with the usual ones.
+/// Compares the failure rate of the latest requests to a version with the baseline.
 #[derive(Clone, Debug)]
 struct Detector {
     kind: Kind,
-    /// Zero before the first request.
+    /// The version that is being observed; zero before the first request.
     version: u32,
     /// The time of the version's first request, and the last requests to the version before it.
     deploy: Option<(Instant, Tally)>,
     has_seen_deploy: bool,
-    /// Oldest first. A period without requests is left out.
+    /// The latest periods, oldest first. A period without requests is left out.
     window: VecDeque<Period>,
     /// Decaying sums of the periods that have left the window while nothing was failing.
     usual_requests: f64,
@@ -200,7 +203,7 @@ impl Detector {
         let previous = previous.or(self.has_seen_deploy.then(Tally::default));
         self.deploy = previous.map(|it| (now, it));
         self.version = version;
-        // Rejections may be intended, so they do not haunt every later version.
+        // 4xx responses may be intended, so they are not carried over to the next version.
         if self.kind == Kind::Rejections {
             self.failing = None;
         }
@@ -240,7 +243,7 @@ impl Detector {
         let recovered_share = failing.share / CHANGE_FACTOR;
         if is_enough && latest.share() < recovered_share {
             self.failing = None;
-            // The failures must neither open the problem again, nor become usual.
+            // Drop the old failures, so that they neither reopen the problem nor enter the baseline.
             self.window.drain(..self.window.len() - 1);
             self.deploy = None;
             return;
@@ -249,12 +252,13 @@ impl Detector {
             failing.outcomes += outcomes;
             failing.span = now.since(failing.since);
             if self.kind.tally(&outcomes).failures > 0 {
-                // Otherwise a share that has settled below the threshold would never be low enough.
+                // Without the lower bound, a failure rate that has settled below the threshold could never count as
+                // recovered.
                 failing.share = failing.tally().share().max(SHARE_MIN);
             }
             failing.is_severe = latest.has_mostly_failed();
         } else if let Some(found) = self.detect(now) {
-            // The deploy has not helped.
+            // The new version fails too.
             failing = Failing {
                 first_version: failing.first_version.or(found.first_version),
                 ..found
@@ -263,7 +267,7 @@ impl Detector {
         self.failing = Some(failing);
     }
 
-    /// Returns the latest periods that have `wanted` requests together, but none before `since`.
+    /// Sums the latest periods until they have `wanted` requests. Ignores periods before `since`.
     fn latest(&self, wanted: u64, since: Instant) -> Tally {
         let mut outcomes = Outcomes::default();
         for period in self.window.iter().rev() {

@@ -1,6 +1,6 @@
 //! Decides whether requests fail, in the watch of an update and for the rest of a version's life.
 //!
-//! `tests/table` is the test of these rules. Change one only if its results get better.
+//! `tests/table` is the test of these rules. Change a rule only if the results of that test improve.
 
 mod log;
 #[cfg(test)]
@@ -10,13 +10,13 @@ pub use log::{Failing, RequestLog};
 
 use aurora_model::Outcomes;
 
-/// Fewer failures are no evidence.
+/// Fewer failures than this are ignored.
 pub(crate) const FAILURES_MIN: u64 = 3;
-/// A lower share of failures is no evidence.
+/// A failure rate below this is ignored.
 const SHARE_MIN: f64 = 0.05;
-/// A share of failures has changed if it has grown or shrunk by this factor.
+/// A failure rate has changed if it has grown or shrunk by this factor.
 const CHANGE_FACTOR: f64 = 3.0;
-/// From this share on, failures are never usual.
+/// A failure rate of at least this value is never accepted as the baseline.
 const MAJORITY: f64 = 0.5;
 
 /// A number of requests, and how many of them have failed.
@@ -27,7 +27,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Counts the errors, the broken responses and the requests that their clients gave up.
+    /// Counts the errors, the broken responses and the requests that their clients abandoned.
     pub(crate) fn of_failures(outcomes: &Outcomes) -> Self {
         let certain = outcomes.errors.saturating_add(outcomes.broken);
         Self {
@@ -36,7 +36,7 @@ impl Tally {
         }
     }
 
-    /// The share of failures; zero without requests.
+    /// Returns the failure rate; zero without requests.
     fn share(self) -> f64 {
         self.failures as f64 / self.requests.max(1) as f64
     }
@@ -45,12 +45,13 @@ impl Tally {
         self.share() >= MAJORITY
     }
 
-    /// Returns the share of failures that chance may give later requests. One more failure makes up for a small sample.
+    /// Returns the highest failure rate that later requests may have by chance. One failure is added to allow for a
+    /// small sample.
     pub(crate) fn tolerated_share(self) -> f64 {
         CHANGE_FACTOR * (self.failures as f64 + 1.0) / (self.requests as f64 + 1.0)
     }
 
-    /// Whether clearly more requests have failed than a share of them.
+    /// Whether the failure rate is clearly above `tolerated_share`.
     pub(crate) fn exceeds(self, tolerated_share: f64) -> bool {
         let tolerated = (tolerated_share * self.requests as f64).floor();
         self.failures as f64 >= tolerated + FAILURES_MIN as f64 && self.share() >= SHARE_MIN

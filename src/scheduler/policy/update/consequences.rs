@@ -4,7 +4,7 @@ use aurora_base::advice::shell_word;
 use aurora_model::{DataDirectory, JobKey, RuntimeConfig};
 use std::collections::BTreeSet;
 
-/// The variables that the images of databases store at their first start, and ignore afterwards.
+/// The environment variables that database images store at their first start, and ignore afterwards.
 const INITIAL_PASSWORDS: [&str; 7] = [
     "MARIADB_PASSWORD",
     "MARIADB_ROOT_PASSWORD",
@@ -27,7 +27,7 @@ pub fn major_changes(job: &JobKey, old: &RuntimeConfig, new: &RuntimeConfig) -> 
     .concat()
 }
 
-/// The part that also matters for a job that is created or removed.
+/// Describes changes of domains and public ports, which also matter for a job that is created or removed.
 pub fn public_changes(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
     let mut lines = Vec::new();
     for domain in old.domains.difference(&new.domains) {
@@ -53,7 +53,7 @@ fn public_ports(runtime: &RuntimeConfig) -> BTreeSet<u16> {
     public.map(|it| it.port).collect()
 }
 
-/// Describes a directory that its job no longer declares.
+/// Describes a data directory that its job no longer declares.
 pub fn detached_data(name: &str) -> String {
     format!(
         "data '{name}' stays behind, and the job no longer has it. Files outside a Data directory are lost when a task \
@@ -61,7 +61,7 @@ pub fn detached_data(name: &str) -> String {
     )
 }
 
-/// Describes a directory that its job has had before.
+/// Describes a data directory that the job used to have, and that now starts empty.
 pub fn vanished_data(name: &str) -> String {
     format!("data '{name}' no longer exists, and starts empty")
 }
@@ -94,7 +94,7 @@ fn changed_path(
         }
         _ => return format!("the job finds data '{name}' at another path"),
     };
-    // The new version may have run already, so its files are set aside.
+    // The new version may have run already, so the script renames its files instead of overwriting them.
     let script = format!(
         "cd {{{{data[{name}]}}}} && ls -- \"$1\" && for s in \"\" -wal -shm -journal; do \
          [ ! -e \"$2$s\" ] || mv -- \"$2$s\" \"replaced-$2$s\"; [ ! -e \"$1$s\" ] || mv -- \"$1$s\" \"$2$s\"; done"
@@ -145,7 +145,8 @@ fn data_changes(job: &JobKey, old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<S
     lines
 }
 
-/// Describes the paths that a kept working directory loses from now on. Elsewhere, `disposable` deletes nothing.
+/// Describes the paths that will now be deleted from a kept working directory. For other jobs, `disposable` deletes
+/// nothing.
 fn deletions(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
     let Some(data) = new.kept_workdir().filter(|it| it.of.is_none()) else {
         return Vec::new();

@@ -48,7 +48,7 @@ pub enum InjectedBug {
     UndoLaterChanges,
     /// A continued deploy forgets its batch job, and rolls back across it.
     UndoAcrossBatch,
-    /// A failed deploy takes a job without instances for a new one.
+    /// A failed deploy mistakes a job without instances for a new job.
     RemoveIdleJobs,
     /// A pin does not record that a task has written its generation.
     ForgetGeneration,

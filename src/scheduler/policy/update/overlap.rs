@@ -1,13 +1,13 @@
-//! The configurations that rule out two tasks of one instance, and the number of instances that have two.
+//! Determines when the old and the new task of an instance cannot overlap, and how many instances overlap at once.
 
 use aurora_model::{RuntimeConfig, TaskConfig, UpdateSettings, UpdateStrategy};
 
-/// Something that only one task of an instance can have at a time. Of several, the first is reported.
+/// Something that only one task of an instance can have at a time. If several apply, the first is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OverlapConflict {
     /// A data directory.
     Data,
-    /// The only place on its host.
+    /// The host of a per-host job, which runs only one task of the job.
     PerHost,
     /// A fixed port of the host.
     FixedPort,
@@ -44,7 +44,7 @@ pub fn largest_batch(strategy: &UpdateStrategy) -> usize {
         .unwrap_or(1)
 }
 
-/// Whether an update of `count` instances that does not overlap leaves an exposed service without any of them.
+/// Whether an update of `count` instances without overlap stops all instances of an exposed service at once.
 pub fn interrupts_service(
     runtime: &RuntimeConfig,
     settings: &UpdateSettings,

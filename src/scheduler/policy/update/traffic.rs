@@ -12,7 +12,8 @@ pub struct Evidence {
     pub old: Traffic,
     /// Whether the old version has sent a response since the update began.
     pub has_old_responded: bool,
-    /// Whether the probe requests the home page instead of a `check`, which maintenance usually spares.
+    /// Whether the probe requests the home page instead of a `check` path. Maintenance mode usually leaves a `check`
+    /// path working.
     pub probes_home_page: bool,
     pub new_visit: Option<Visit>,
     pub old_visit: Option<Visit>,
@@ -27,7 +28,7 @@ pub enum Verdict {
     Fails,
 }
 
-/// Counts only what the service has certainly failed.
+/// Counts only the failures that are certainly the service's fault.
 fn certain_failures(outcomes: &Outcomes) -> Tally {
     Tally {
         requests: outcomes.total(),
@@ -36,17 +37,17 @@ fn certain_failures(outcomes: &Outcomes) -> Tally {
 }
 
 impl Evidence {
-    /// Whether the probe of the new version has fared worse than that of the old one.
+    /// Whether the new version's probe result is worse than the old version's.
     pub fn has_probe_worsened(&self) -> bool {
         let (Some(new), Some(old)) = (self.new_visit, self.old_visit) else {
             return false;
         };
-        // An API without a first page can still begin to refuse its host name.
+        // An API without a home page fails both probes, but its new version can still start to reject the host name.
         new.has_failed() && !old.has_failed() || new.is_never_meant() && !old.is_never_meant()
     }
 
-    /// Returns the responses with status 503 that are no evidence against the new version. A script turns maintenance
-    /// on just before the deploy, so only a response during the update can rule that out.
+    /// Returns the number of 503 responses that do not count against the new version. A script may turn maintenance on
+    /// just before the deploy, so only a response during the update can rule that out.
     pub fn possible_maintenance(&self) -> u64 {
         let serves_home_page =
             self.probes_home_page && self.new_visit.is_some_and(|it| it.status < 400);
@@ -91,7 +92,8 @@ impl Evidence {
         } else if failures >= FAILURES_MIN.max(waiting) {
             Verdict::Fails
         } else if waiting > 0 && self.old.waiting() == 0 && watched < timeouts::FIRST_RESPONSE {
-            // Either an answer arrives, or the visitors give up. Long polls would have waited on the old version too.
+            // Wait until a response arrives or the visitors give up. Long polls would have waited on the old version
+            // too.
             Verdict::Undecided
         } else {
             Verdict::Passes
@@ -108,7 +110,7 @@ mod tests {
     fn only_certain_evidence_fails_a_version() {
         use Verdict::{Fails, Passes, Undecided};
         for (new, old, secs, expected) in [
-            // Clearly more fail.
+            // Clearly more requests fail than on the old version.
             ("500x3", "200x100", 0, Fails),
             ("truncatedx2 closed 200x7", "200x100", 0, Fails),
             ("500x2 200", "200x100", 20, Passes),

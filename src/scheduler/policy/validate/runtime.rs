@@ -287,9 +287,9 @@ fn is_variable_name(name: &str) -> bool {
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
 }
 
-/// Checks the `files` of `runtime`, or the inputs of one of its builds.
+/// Checks the `files` of `runtime`, or the input files of one of its builds.
 pub(super) fn check_files(files: &[Bundle], runtime: &RuntimeConfig) -> Result<(), Invalid> {
-    // An agent that knows this layout also knows parts.
+    // Every agent that supports `clean_workdir` also supports uploads in several parts.
     let uploads = if runtime.has_clean_workdir {
         Vec::from_iter(Bundle::uploads(files))
     } else {

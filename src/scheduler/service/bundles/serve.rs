@@ -139,7 +139,7 @@ fn is_needed(tables: &Tables, proven: Option<&str>, id: &BundleId) -> bool {
         files.any(|it| BundleId::new(role, &it.digest).as_ref() == Some(id))
     };
     let has_task = |agent: &AgentId| {
-        // A task that takes over the files of its predecessor compares them with that one's release.
+        // A task that takes over the files of its predecessor compares them with the predecessor's release.
         tables
             .tasks_on_agent(agent)
             .any(|task| uses_bundle(task) || seed_task(tables, task).is_some_and(uses_bundle))

@@ -10,7 +10,7 @@ use crate::timeouts;
 
 pub use crate::timeouts::{HISTORY_RESOLUTION, HISTORY_SPAN};
 
-/// The number of complete periods that count as recent, beside the current one.
+/// The number of complete periods that count as recent, in addition to the current period.
 const RECENT_PERIODS: u64 = 2;
 
 /// Usage at one time.
@@ -31,7 +31,7 @@ pub struct Point {
 /// A summary of [`Traffic`] that is small enough for a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Requests {
-    /// The responses with a status below 300, and those in each later class.
+    /// The number of responses by status class: below 300, 3xx, 4xx and 5xx.
     pub by_class: [u64; 4],
     /// Requests that have failed without a response.
     pub unanswered: u64,
@@ -102,7 +102,7 @@ impl Point {
         }
     }
 
-    /// The start of the period of [`HISTORY_RESOLUTION`] that its requests belong to.
+    /// The start of the period of [`HISTORY_RESOLUTION`] that this point's requests belong to.
     pub fn period_start(&self) -> Instant {
         start_of(period(self.at))
     }
@@ -111,7 +111,7 @@ impl Point {
 /// The usage of one job or host.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// At most 121, oldest first.
+    /// At most 121 points, oldest first.
     points: VecDeque<Point>,
     since: Option<Instant>,
 }

@@ -16,11 +16,11 @@ const EXAMPLES_MAX: usize = 32;
 /// The requests to one job.
 #[derive(Clone, Debug, Default)]
 pub struct JobRequests {
-    /// All that this leader has seen, by exposed port.
+    /// All requests that this leader has seen, by exposed port.
     pub totals: BTreeMap<u16, Traffic>,
-    /// Those that have reached a task. Other problems explain why there was none.
+    /// The requests that have reached a task. If no task was available, other problems report why.
     pub log: RequestLog,
-    /// The version that was current at the latest request to it. The next two fields are about that.
+    /// The version that was current at its latest request. The next two fields describe this version.
     version: u32,
     traffic: Traffic,
     /// The requests that have failed, each with the time of its last failure, and ordered by that time.
@@ -71,13 +71,14 @@ impl JobRequests {
     /// Returns the version that is failing, if the failures began with a deploy.
     pub(super) fn failing_since_deploy(&self) -> Option<u32> {
         let failing = self.log.failing()?;
-        // A site in maintenance works.
+        // A site in maintenance mode does not count as failing.
         let is_marked = failing.first_version.is_some() && !failing.is_maintenance();
         is_marked.then_some(failing.version)
     }
 }
 
-/// Adds the counts of one report. Returns their sum for each job. `first_report` is the time of this leader's first.
+/// Adds the counts of one report. Returns their sum for each job. `first_report` is the time of the first report that
+/// this leader received.
 pub(super) fn record(
     jobs: &mut BTreeMap<JobKey, JobRequests>,
     now: Now,

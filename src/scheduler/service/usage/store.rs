@@ -11,7 +11,8 @@ use aurora_protocol::usage::{
 use aurora_storage::Tables;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Number of hosts with a history, and of jobs before shares apply. Each takes about 13 KB.
+/// Number of hosts with a history, and of jobs with a history before per-role limits apply. Each history takes about 13
+/// KB.
 pub const HISTORIES_MAX: usize = 1_000;
 
 /// A report expires after this many report intervals.
@@ -102,7 +103,7 @@ pub struct TaskUsage {
     pub build: Option<Box<aurora_model::BuildIdentity>>,
     /// A SQLite database that a service has written outside its data directories. The read policy applies.
     pub database: Option<Box<str>>,
-    /// Without a database, a path outside them that the service has written while serving.
+    /// If there is no `database`, another path outside the data directories that the service has written while serving.
     pub written_file: Option<Box<str>>,
 }
 
@@ -361,7 +362,7 @@ fn resolve_tasks(
             restarted_at: it.restarted_at.map(local),
             ..it.clone()
         });
-        // Other tasks end by themselves, and are not expected to keep their files.
+        // Only services are reported. Other tasks end by themselves, and are not expected to keep their files.
         let of_service = |path: &Option<String>| {
             path.as_deref()
                 .filter(|_| task.config.is_service)

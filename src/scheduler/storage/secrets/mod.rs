@@ -47,7 +47,7 @@ impl SecretId {
         }
     }
 
-    /// Returns the secret that a job means by `name`.
+    /// Returns the secret that `name` refers to in a job.
     pub fn of(job: &JobKey, name: &str) -> Self {
         Self::new(job.role(), job.environment(), name)
     }

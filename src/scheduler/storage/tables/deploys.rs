@@ -11,9 +11,9 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct MixedApplication<'a> {
     pub name: &'a str,
-    /// The jobs that have their change.
+    /// The jobs that the deploy has already changed.
     pub ahead: Vec<&'a JobKey>,
-    /// The jobs that lack it.
+    /// The jobs that the deploy has not changed yet.
     pub behind: Vec<&'a JobKey>,
 }
 
@@ -90,7 +90,8 @@ impl Tables {
                 let is_new_service = record.current().kind() == JobKind::Service
                     && !record.versions().iter().any(|it| it.is_good);
                 match record.pending_change() {
-                    // A new service that has failed is a problem of its own, and has no version to mix.
+                    // A new service that has failed is reported as a separate problem, and has no old version that
+                    // could be mixed.
                     Some(it) if !it.is_open && is_new_service => {}
                     Some(it) if !record.has_advanced_since(it.planned_at) => {
                         behind.push(record.key())

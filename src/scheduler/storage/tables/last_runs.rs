@@ -6,7 +6,8 @@ use aurora_model::{JobKey, ScheduledTask, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Tables {
-    /// Returns a test for whether a terminal task is among the [`Tables::last_runs`]. It visits each job only once.
+    /// Returns a predicate for whether a terminal task is among the [`Tables::last_runs`]. The predicate visits each
+    /// job only once.
     pub fn last_run_test(&self) -> impl FnMut(&ScheduledTask) -> bool {
         let mut by_job = BTreeMap::<JobKey, BTreeSet<&TaskId>>::new();
         move |task| {
@@ -34,7 +35,8 @@ impl Tables {
             .take(count as usize)
     }
 
-    /// A batch job counts only as part of an application. Others often have generated names, and are never removed.
+    /// A batch job counts only as part of an application. Other batch jobs often have generated names, and are never
+    /// removed.
     fn instances_with_last_run(&self, job: &JobKey) -> u32 {
         if let Some(cron) = self.cron_job(job) {
             return cron.job.instance_count;

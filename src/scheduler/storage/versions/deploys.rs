@@ -13,56 +13,57 @@ pub struct DeployedChange {
     /// The ID of the deploy, which is the same for all its jobs. Only some clients send one.
     pub deploy: Option<String>,
     pub at: Timestamp,
-    /// The version that it added, or 0 if it only scaled, started or ran the job.
+    /// The version that the deploy added, or 0 if the deploy only scaled, started or ran the job.
     pub version: u32,
-    /// What the job had before.
+    /// The state of the job before the deploy.
     pub earlier: Option<EarlierState>,
-    /// The ID of the update that it started.
+    /// The ID of the update that the deploy started.
     pub update: Option<Arc<str>>,
-    /// Whether another command or deploy has decided since what the job runs.
+    /// Whether a later command or deploy has taken control of the job.
     pub is_superseded: bool,
     /// The last job that the deploy has yet to create. Such a job has no record for a [`PendingChange`].
     pub missing_job: Option<JobKey>,
     /// The jobs that were removed from the application while this was its last change, as by `--prune`.
     pub removed_since: BTreeSet<JobKey>,
-    /// Whether the deploy had run a batch job by then. Another deploy may replace that job's own record of it.
+    /// Whether the deploy had run a batch job before this change. Another deploy may overwrite the batch job's own
+    /// record of that run.
     pub follows_batch: bool,
 }
 
 impl DeployedChange {
-    /// The feature level that introduced it.
+    /// The feature level that introduced this record.
     pub const LEVEL: u32 = 7;
 }
 
 /// The state of a job before a deploy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EarlierState {
-    /// Its current version, or 0 if it did not exist.
+    /// The job's version at that time, or 0 if the job did not exist.
     pub version: u32,
-    /// The instance count of that version, which a deploy can change without adding one.
+    /// The instance count of `version`. A deploy can change the count without adding a version.
     pub count: u32,
     pub state: JobState,
     /// The instances of a running service.
     pub instances: Vec<InstanceRange>,
-    /// Whether another deploy's update was still active. A rollback then returns to the state before that one.
+    /// Whether another deploy's update was still active. A rollback then returns to the state before that other deploy.
     pub was_updating: bool,
     /// The start of the first deploy that had planned to change the job, and had not done so yet.
     pub behind_since: Option<Timestamp>,
 }
 
 impl EarlierState {
-    /// The feature level that introduced it, [`PendingChange`] and the messages of versions.
+    /// The feature level that introduced this record, [`PendingChange`] and the messages of versions.
     pub const LEVEL: u32 = 8;
 }
 
 /// Marks a job that a deploy has planned to change, until that change has succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingChange {
-    /// The ID of that deploy, if it has one.
+    /// The ID of the deploy that planned the change, if the deploy has an ID.
     pub deploy: Option<String>,
-    /// Whether that deploy can be continued, because it has not been undone.
+    /// Whether the deploy can be continued, because it has not been undone.
     pub is_open: bool,
-    /// The start of the first deploy that has left the job behind.
+    /// The start of the first deploy that planned the change and did not complete it.
     pub planned_at: Timestamp,
 }
 
@@ -70,13 +71,13 @@ pub struct PendingChange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UndoneJob {
     pub job: JobKey,
-    /// The version that it returns to, or 0 if there is none.
+    /// The version that the job returns to, or 0 if there is none.
     pub version: u32,
-    /// The ID of the update that takes it there.
+    /// The ID of the update that returns the job to `version`.
     pub update: Option<Arc<str>>,
-    /// Whether that update is the deploy's own, which rolls back.
+    /// Whether `update` is the deploy's own update, which is rolling back.
     pub is_rollback: bool,
-    /// Why it does not go back, as a text that follows "because".
+    /// Why the job is not rolled back, as a clause that follows "because".
     pub obstacle: Option<String>,
 }
 
@@ -92,7 +93,7 @@ impl JobRecord {
     /// Returns the version that the job had before its last deploy.
     pub fn earlier_version(&self) -> Option<&Arc<JobVersion>> {
         let earlier = self.version(self.last_change()?.earlier.as_ref()?.version);
-        // A batch job that has ended leaves its name to a new job of any kind.
+        // The name of a batch job that has ended can be reused by a new job of any kind.
         earlier.filter(|it| it.kind() != JobKind::Batch)
     }
 

@@ -37,9 +37,9 @@ pub struct JobVersion {
     pub outcome: VersionOutcome,
     /// Whether it was ever deployed or run successfully.
     pub is_good: bool,
-    /// The user's description of its deploy.
+    /// The user's description of the deploy that created this version.
     pub message: Option<String>,
-    /// Whether it failed its requests from its deploy until it was replaced.
+    /// Whether the version's HTTP requests were failing from its deploy until it was replaced.
     pub has_failed_requests: bool,
 }
 
@@ -187,7 +187,7 @@ pub struct Application {
     pub last_change: Option<DeployedChange>,
     /// For a batch job, the end of its last successful run.
     pub succeeded_at: Option<Timestamp>,
-    /// When the first of the jobs in `replaced_data` lost the effect of that run.
+    /// When the first of the jobs in `replaced_data` lost the effect of the batch job's last successful run.
     pub replaced_at: Option<Timestamp>,
     pub pending: Option<PendingChange>,
 }
@@ -258,7 +258,7 @@ impl JobRecord {
         self.earlier_good().next()
     }
 
-    /// Like [`Self::previous_good`], but passes over the versions that have failed their requests.
+    /// Like [`Self::previous_good`], but skips the versions whose HTTP requests were failing.
     pub fn previous_working(&self) -> Option<&Arc<JobVersion>> {
         self.earlier_good().find(|it| !it.has_failed_requests)
     }
@@ -295,7 +295,7 @@ impl JobRecord {
         Some([job.role(), job.environment(), &self.application()?.name])
     }
 
-    /// Returns when a batch job has last succeeded. Below feature level 8, that is only known to be no earlier.
+    /// Returns when a batch job has last succeeded. Below feature level 8, the result is only a lower bound.
     pub fn last_success(&self) -> Option<Timestamp> {
         let application = self.application()?;
         let good = self.versions.iter().filter(|it| it.is_good);

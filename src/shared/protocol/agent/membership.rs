@@ -28,7 +28,8 @@ pub struct Membership {
     pub is_replaced: bool,
     /// Whether this cluster is a trial copy, which takes no agent from another.
     pub is_rehearsal: bool,
-    /// The public networks whose anonymous callers the observer serves, including the cluster's hosts. `None` is all.
+    /// The public networks whose anonymous callers the observer serves, including the cluster's hosts. `None` means all
+    /// networks.
     pub public_networks: Option<Vec<String>>,
 }
 

@@ -113,7 +113,7 @@ pub struct Order {
     pub is_secondary: bool,
     /// Whether an update has yet to accept its version. Its HTTP ports must then answer without an error.
     pub is_on_trial: bool,
-    /// Whether its update has stopped a version that worked, so that no instance serves.
+    /// Whether the task's update has stopped a working version, so that no instance is serving.
     pub is_outage: bool,
     /// The expected identity and generation of each data directory, by name.
     pub data_claims: std::collections::BTreeMap<String, aurora_model::DataClaim>,

@@ -20,15 +20,15 @@ thrift_struct! {
         4 id "id": opt String,
         // For later restarts and reverts of a service whose task configuration stays the same.
         5 update_settings "updateSettings": opt JobUpdateSettings,
-        // Stored with a new version.
+        // The user's description of the deploy, which is stored with a new version.
         6 message "message": opt String,
-        // The names of the deploy's jobs in this role and environment. They may hand their domains to this job.
+        // The names of the deploy's jobs in this role and environment. They may transfer their domains to this job.
         7 siblings "siblings": list String,
-        // Those that it has yet to change, including this one.
+        // The names of the jobs that the deploy has yet to change, including this job.
         8 remaining "remaining": list String,
     }
 
-    /// The arguments of `undoDeploy`. Only the listed jobs can go back. Without a failure, it is a revert.
+    /// The arguments of `undoDeploy`. Only the listed jobs can be rolled back. Without a failure, the call is a revert.
     UndoDeploy {
         1 deploy_id "deployId": opt String,
         2 jobs "jobs": list JobKey,
@@ -39,23 +39,23 @@ thrift_struct! {
     /// The job at which a deploy has failed.
     DeployFailure {
         1 job "job": opt JobKey,
-        // The deploy has only checked that job.
+        // The deploy has only checked the failed job, without changing it.
         2 is_unchanged "isUnchanged": plain bool,
-        // It has run a batch job, possibly in another cluster.
+        // The deploy has run a batch job, possibly in another cluster.
         3 has_run_batch "hasRunBatch": plain bool,
-        // The jobs that it has changed.
+        // The jobs that the deploy has changed.
         4 changed "changed": list JobKey,
     }
 
     /// What the undo of a deploy does with one job.
     UndoneJob {
         1 job "job": opt JobKey,
-        // The version that it returns to. Unset if it is removed or stays.
+        // The version that the job returns to. Unset if the job is removed or left unchanged.
         2 version "version": opt i32,
         3 update "update": opt JobUpdateKey,
         // The update is the deploy's own, and succeeds by rolling back.
         4 is_rollback "isRollback": plain bool,
-        // Why the job does not go back. The text follows the word "because".
+        // Why the job is not rolled back. The text follows the word "because".
         5 obstacle "obstacle": opt String,
         // Set by the dry run of a revert.
         6 plan "plan": opt PlanRevertResult,

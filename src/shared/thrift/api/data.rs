@@ -33,21 +33,21 @@ thrift_struct! {
         // When the last good backup began, and what went wrong in the last run.
         15 backup_timestamp_ms "backupTimestampMs": opt i64,
         16 backup_fault "backupFault": opt String,
-        // What its backups are tagged with.
+        // The ID with which the directory's backups are tagged.
         17 identity "identity": opt String,
         // Whether the feature level lets a restore mark batch jobs as due, and be undone.
         18 has_lineage "hasLineage": opt bool,
         // Whether the backup job was changed after the last good backup.
         19 is_backup_changed "isBackupChanged": opt bool,
-        // The application that its job belongs to.
+        // The application that the directory's job belongs to.
         20 application "application": opt String,
-        // The one that its job's file had named when that job was removed.
+        // The application that the job's file named when the job was removed.
         21 former_application "formerApplication": opt String,
-        // The backup that it was restored from.
+        // The backup from which the directory was restored.
         22 origin "origin": opt DataOrigin,
         // Whether the feature level lets backups start as a round, and a restore copy an idle directory.
         23 has_rounds "hasRounds": opt bool,
-        // Whether its last backup has read an SQLite database like any other file.
+        // Whether the last backup read an SQLite database like any other file, without a consistent copy.
         24 has_unsafe_sqlite "hasUnsafeSqlite": opt bool,
     }
 

@@ -4,7 +4,7 @@ use super::PopulateJobResult;
 use crate::describe::{thrift_enum, thrift_struct};
 
 thrift_enum! {
-    /// What a finding is about. A client needs to know none of these.
+    /// What a finding is about. A client does not have to recognize any of these kinds.
     FindingKind {
         // The job's hosts need different builds.
         Build "BUILD" = 0,
@@ -56,7 +56,7 @@ impl FindingKind {
     }
 }
 
-// COMPAT: clients and schedulers of 0.7.0 have one field for each of four kinds. A new kind needs none.
+// COMPAT: clients and schedulers of 0.7.0 have one field for each of four kinds. A new kind needs no such field.
 impl PopulateJobResult {
     /// Creates a result with these findings.
     pub fn of_findings(items: Vec<Finding>) -> Self {

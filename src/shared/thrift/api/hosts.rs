@@ -107,7 +107,8 @@ thrift_struct! {
     RemoveHost {
         1 host "host": opt String,
         2 forget_data "forgetData": plain bool,
-        // Instead of one host, gives up those that a restore has left behind, and keeps the pins of their data.
+        // Instead of removing one host, forgets the hosts that did not return after a restore, and keeps the pins of
+        // their data.
         3 is_after_restore "isAfterRestore": opt bool,
         4 lost_hosts "lostHosts": set String,
     }

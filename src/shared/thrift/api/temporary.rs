@@ -40,9 +40,9 @@ thrift_struct! {
         7 names "names": set String,
         8 filled "filled": set String,
         9 origins "origins": list DataOrigin,
-        // A directory that a restore or a move has replaced, to be installed as the one that is filled.
+        // A directory that a restore or a move has replaced, and that is now reinstalled as the filled directory.
         10 returning "returning": opt String,
-        // A backup job uses the value of its secret that was deployed, instead of the latest one.
+        // A backup job uses the value of its secret that was deployed, instead of the latest value.
         11 keeps_secret "keepsSecret": plain bool,
         // An idle instance of another job of the environment, whose directories are copied to be installed.
         12 source_job "sourceJob": opt String,
@@ -52,7 +52,7 @@ thrift_struct! {
     /// The backup that has filled a directory.
     DataOrigin {
         1 name "name": opt String,
-        // The identity of the directory that it was made of, or 0.
+        // The identity of the directory that was backed up, or 0.
         2 identity "identity": plain i64,
         3 time_ms "timeMs": plain i64,
     }

@@ -155,7 +155,8 @@ thrift_struct! {
         3 instance_events "instanceEvents": list JobInstanceUpdateEvent,
         // Set while a switch only has its watch left.
         100 is_serving "isServing": opt bool,
-        // A few of those that have just failed the update, if it is queried by key by a reader of the job's logs.
+        // A few of the requests that have just caused the update to fail. Set only if the update is queried by key, and
+        // the caller may read the job's logs.
         101 failed_requests "failedRequests": opt FailedRequests,
     }
 

@@ -62,7 +62,7 @@ thrift_struct! {
         8 reverts_to "revertsTo": opt i32,
         9 update_id "updateId": opt String,
         10 message "message": opt String,
-        // Set if it failed its requests from its deploy until it was replaced.
+        // Set if the version's HTTP requests were failing from its deploy until it was replaced.
         11 has_failed_requests "hasFailedRequests": opt bool,
     }
 
@@ -104,7 +104,7 @@ thrift_struct! {
         // The task whose output explains a failure, and the failed process if the task is still active.
         3 task_id "taskId": opt String,
         4 process "process": opt String,
-        // Set if it does not show that the current version is at fault, so that no deploy must fail for it.
+        // Set if the problem does not show that the current version is at fault. Such a problem must not fail a deploy.
         5 is_external "isExternal": opt bool,
     }
 
@@ -124,7 +124,7 @@ thrift_struct! {
         1 period_secs "periodSecs": plain f64,
         2 count "count": plain i64,
         3 failed "failed": plain i64,
-        // Those that ended without a response after a wait. They may be long polls, and are not among `failed`.
+        // The requests that ended without a response after a wait. They may be long polls, and are not among `failed`.
         4 timed_out "timedOut": plain i64,
         // The requests to the current version that have failed most often, for a caller who may read the job's output.
         5 most_failed "mostFailed": opt FailedRequests,
@@ -174,7 +174,7 @@ thrift_struct! {
     /// The arguments of `startJob`.
     StartJob {
         1 job "job": opt JobKey,
-        // The job gets the values of secrets that it had, instead of the latest ones.
+        // The job gets the secret values that it had before, instead of the latest values.
         2 keeps_secrets "keepsSecrets": plain bool,
     }
 

@@ -75,7 +75,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         found.extend(at_risk.map(|job| shared_memory(job, &report.host)));
         let databases = report.databases.iter();
         found.extend(databases.map(|(job, path)| super::data::unkept_database(job, path)));
-        // Until the log can record that it was sent, each new leader would repeat the note.
+        // Below this feature level, the log cannot record that the note was sent, so each new leader would repeat it.
         if facts.tables.level() >= Alert::level_of(ProblemKind::FilesNotPersistent) {
             let files = report.written_files.iter();
             found.extend(files.map(|(job, path)| super::data::unkept_files(job, path)));
@@ -91,7 +91,7 @@ fn replaced() -> Finding {
     finding.critical_if(true).after(timeouts::DOWN_GRACE)
 }
 
-/// Describes a cluster without a connected agent. That alone is only a note, because its hosts may not have joined yet.
+/// Describes a cluster without a connected agent. That alone is only a note, because the hosts may not have joined yet.
 pub(crate) fn no_agent(remedy: &str) -> Finding {
     let summary = "no host can run a task, because no agent is connected";
     Finding::of_cluster(ProblemKind::NoAgent, summary, remedy)
@@ -351,7 +351,7 @@ fn low_disk(facts: &Facts<'_>, subject: &Subject, disk: &DiskSpace) -> Option<Fi
     Some(finding.critical_if(free < low / DISK_CRITICAL_PART))
 }
 
-/// Returns the end of a summary, which names the job that takes the most of a disk.
+/// Returns a suffix for the summary, which names the job that uses the most of a disk.
 fn largest_task(facts: &Facts<'_>, disk: &DiskSpace) -> Option<String> {
     let files = disk.largest_task.as_ref()?;
     let job = facts

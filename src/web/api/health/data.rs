@@ -126,7 +126,8 @@ pub(super) fn unkept_files(job: &JobKey, path: &str) -> Finding {
     unkept(ProblemKind::FilesNotPersistent, FILES_SUMMARY, job, path).into_note()
 }
 
-/// The remedy names no path, because the read policy does not apply to it. `aurora doctor` gets a specific one.
+/// The remedy names no path, because the read policy does not apply to remedies. `aurora doctor` gets a remedy with the
+/// path.
 fn unkept(kind: ProblemKind, summary: &str, job: &JobKey, path: &str) -> Finding {
     let summary = format!("{job} {summary}");
     let remedy = "Declare it in the job's data, as in Data('NAME', 'PATH'). 'aurora doctor' prints the path, and how to \

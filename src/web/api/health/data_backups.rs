@@ -47,7 +47,7 @@ pub(crate) fn is_changed_since(tables: &Tables, job: &JobKey, record: &BackupRec
     record.saved_at.is_some() && (record.saved_at < changed || has_old_secret(tables, job))
 }
 
-/// Returns the version of the repository's secret that a backup job has, and the current one, which a restore uses.
+/// Returns the version of the repository's secret that a backup job has, and the current secret, which a restore uses.
 fn repository_secret<'t>(tables: &'t Tables, job: &JobKey) -> Option<(u64, &'t StoredSecret)> {
     let runtime = &tables.stored_record(job)?.current().job.task.runtime;
     let used = runtime.secrets.get(Backup::VARIABLE)?;

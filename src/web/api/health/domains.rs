@@ -1,5 +1,5 @@
-//! Finds the domains that are not served: the edge is not enabled or has no valid certificate, another job has them, or
-//! the application refuses them.
+//! Finds the domains that are not served: the edge is not enabled or has no valid certificate, another job has claimed
+//! the domain, or the application rejects it.
 
 use super::cluster::list;
 use super::state::{CauseKind, JobCause, JobStates};
@@ -15,7 +15,7 @@ const WEEKLY_CERTIFICATES: u32 = 5;
 const ENABLE: &str = "Run 'sudo aurora edge enable', once for the cluster.";
 
 fn is_enabled(tables: &Tables) -> bool {
-    // An update stops a task before it adds the next one, so an enabled edge may briefly have none.
+    // An update stops a task before it starts the next, so an enabled edge may briefly have no task.
     edge::job().is_some_and(|job| {
         tables.active_tasks_of_job(&job).next().is_some()
             || tables.updates().active_of(&job).is_some()
@@ -45,9 +45,9 @@ pub(crate) fn plan_warning(tables: &Tables, config: &TaskConfig, count: u32) -> 
     Some(format!("Nothing serves its domain yet. {ENABLE}"))
 }
 
-/// Returns a domain of a job that leads to a newer one, after a move that was interrupted or undone.
+/// Returns a domain of this job that is routed to a newer job, after a move that was interrupted or undone.
 fn taken_over<'a>(tables: &'a Tables, record: &'a JobRecord) -> Option<(&'a String, &'a JobKey)> {
-    // During a move, the job has yet to give the domain up. Lower levels do not record that.
+    // During a move, the job has yet to release the domain. Lower feature levels do not record moves.
     if tables.level() < EarlierState::LEVEL || record.pending_change().is_some_and(|it| it.is_open)
     {
         return None;
@@ -70,7 +70,7 @@ fn taken_over<'a>(tables: &'a Tables, record: &'a JobRecord) -> Option<(&'a Stri
 
 /// What is wrong with the domains of a job.
 struct Fault {
-    /// What follows the job's key in a sentence about it.
+    /// The description, as the part of a sentence that follows the job's key.
     what: String,
     reason: Option<String>,
     remedy: &'static str,
@@ -114,14 +114,14 @@ fn fault(
     })
 }
 
-/// Returns the fault of an application whose tasks all give visitors nothing but an error or a circle of redirects.
+/// Returns the fault of an application whose tasks all respond to visitors only with an error or a redirect loop.
 fn refusal(tables: &Tables, view: &View, usage: &Usage, record: &JobRecord) -> Option<Fault> {
     let visits = view.visits.get(record.key())?;
     let mut refusal = None;
     for task in tables.active_tasks_of_job(record.key()) {
         refusal = Some(visits.get(&task.id).filter(|it| it.is_never_meant())?);
     }
-    // A server for WebSockets alone refuses the probe too.
+    // A WebSocket-only server also rejects the probe, so check whether real requests succeed.
     let has_served = |store: &UsageStore| {
         let requests = store.requests(record.key());
         requests.is_some_and(|it| it.has_served(record.current().number))
@@ -152,11 +152,12 @@ fn refusal(tables: &Tables, view: &View, usage: &Usage, record: &JobRecord) -> O
     })
 }
 
-/// Returns the cause of a job that visitors cannot reach under one of its domains.
+/// Returns the reason why visitors cannot reach a job under one of its domains.
 pub(super) fn cause(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCause> {
     let fault = fault(states.now, states.tables, states.view, states.usage, record)
         .filter(|it| !it.is_served)?;
-    // A certificate takes a moment, and no deploy provides it or the edge.
+    // The cause is external: issuing a certificate takes time, and a deploy provides neither the certificate nor the
+    // edge.
     let cause = JobCause::new(CauseKind::Domain, &fault.what).external_if(true);
     Some(cause.with_detail(fault.reason.as_deref()))
 }

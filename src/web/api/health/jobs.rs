@@ -73,7 +73,7 @@ impl Job<'_> {
     }
 
     fn crash_loop(&self) -> Option<Finding> {
-        // The attempts of a backup are limited, and its own problem has their cause.
+        // A backup job has a limited number of attempts, and a separate problem reports why they fail.
         if self.record.current().job.task.runtime.kind() == TaskKind::Backup {
             return None;
         }

@@ -95,7 +95,7 @@ pub struct Leader {
     pub version: String,
     /// Whether tasks run on Mesos.
     pub uses_mesos: bool,
-    /// Why it has recently rejected an agent, unless it has admitted one since.
+    /// Why the leader has recently rejected an agent, unless it has admitted an agent since.
     pub agent_rejection: Option<String>,
     /// The rules that a plan applies.
     pub config: Arc<crate::ApiConfig>,
@@ -143,9 +143,9 @@ pub struct HostReport {
     pub certificate_expiry: Option<Timestamp>,
     /// Jobs with a task whose shared memory logind may have deleted, or may delete.
     pub shared_memory_at_risk: BTreeSet<JobKey>,
-    /// For each service that has one, a database outside its data directories.
+    /// For each service that has written a database outside its data directories, the database's path.
     pub databases: BTreeMap<JobKey, String>,
-    /// For each other service that has one, a path outside them that it has written while serving.
+    /// For each other service, a path outside its data directories that it has written while serving, if any.
     pub written_files: BTreeMap<JobKey, String>,
 }
 
@@ -221,7 +221,7 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     findings.extend(restore::findings(facts));
     findings.extend(settings::findings(facts));
     findings.extend(jobs::findings(facts));
-    // Until the log can record that it was sent, each new leader would repeat the note.
+    // Below this feature level, the log cannot record that the note was sent, so each new leader would repeat it.
     if facts.tables.level() >= aurora_storage::Alert::level_of(ProblemKind::RequestsRejected) {
         findings.extend(requests::notes(
             facts.tables,

@@ -48,7 +48,7 @@ fn unfinished<'a>(
         .filter(|it| it.status != ScheduleStatus::Finished)
 }
 
-/// Finds a run without a time limit that has kept the later ones from starting for a long time.
+/// Finds a run without a time limit that has blocked later runs for a long time.
 fn cron_stuck(states: &JobStates<'_>, cron: &CronJob) -> Option<JobCause> {
     let latest = &cron.runs.last()?.outcome;
     if !matches!(latest, CronOutcome::Cancelled | CronOutcome::WouldOverlap) {

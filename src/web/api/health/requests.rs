@@ -14,7 +14,7 @@ fn latest(usage: &Usage, record: &JobRecord) -> Option<Failing> {
     usage.read(|it| it.requests(record.key())?.log.failing().copied())
 }
 
-/// Returns the failures of the version that serves. Those of a replaced one say nothing about it.
+/// Returns the failures of the version that is serving. The failures of a replaced version are ignored.
 fn failing(states: &JobStates<'_>, record: &JobRecord) -> Option<Failing> {
     let failing = latest(states.usage, record)?;
     states.tables.active_tasks_of_job(record.key()).next()?;
@@ -24,7 +24,7 @@ fn failing(states: &JobStates<'_>, record: &JobRecord) -> Option<Failing> {
     (is_replacing || failing.version == current.number).then_some(failing)
 }
 
-/// Whether this leader has inherited the problem, and has seen neither that it lasts nor that it is over.
+/// Whether the problem was opened under an earlier leader, and this leader has neither confirmed nor resolved it.
 fn is_inherited(tables: &Tables, usage: &Usage, record: &JobRecord) -> bool {
     let key = (
         ProblemKind::RequestsFailing,
@@ -93,7 +93,7 @@ pub(super) fn finding(
     health: &JobHealth,
 ) -> Option<Finding> {
     let (cause, job) = (health.cause(CauseKind::RequestsFailing)?, record.key());
-    // A service that crashes or is down has a problem that explains more.
+    // A service that crashes or is down is reported by a more specific problem.
     if health.condition != JobCondition::Failing
         && !states.is_open(ProblemKind::RequestsFailing, job)
     {
@@ -131,7 +131,8 @@ pub(super) fn finding(
     )
 }
 
-/// Describes each service that answers far more requests with a 4xx status than it did. Visitors can cause that.
+/// Describes each service that answers far more requests with a 4xx status than usual. Visitors can cause such
+/// responses.
 pub(crate) fn notes(tables: &Tables, usage: &Usage, cluster: &str) -> Vec<Finding> {
     let rejecting = usage.read(|store| {
         let all = store.all_requests();

@@ -16,7 +16,8 @@ pub(super) fn stood_down(view: &View) -> Finding {
         .critical_if(true)
 }
 
-/// Finds a cluster that cannot be contacted, by its backups. Both the original and the restored one report it.
+/// Detects another cluster, which cannot be contacted, by its backups in the same repository. Both the original and the
+/// restored cluster report the problem.
 pub(super) fn second_writer(facts: &Facts<'_>) -> Option<Finding> {
     let state = facts.tables.cluster_backup();
     if state.settings.is_none() || facts.tables.is_rehearsal() {

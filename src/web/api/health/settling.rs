@@ -31,7 +31,7 @@ impl JobStates<'_> {
             && first_restart(&oldest.config).is_some_and(|after| uptime(oldest) < after)
     }
 
-    /// Whether a process has failed too recently to tell whether it will again.
+    /// Whether a process has failed too recently to tell whether it will fail again.
     fn has_new_process_failure(&self, task: &ScheduledTask) -> bool {
         let Some(failure) = self.usage.of_task(task).and_then(|it| it.failure) else {
             return false;

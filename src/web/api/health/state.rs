@@ -102,7 +102,7 @@ pub struct JobCause {
     pub task: Option<Arc<ScheduledTask>>,
     /// The failed process, if that task is still active.
     pub process: Option<String>,
-    /// Whether no deploy must fail for it, because it does not show that the current version is at fault.
+    /// Whether the cause does not show that the current version is at fault. Such a cause must not fail a deploy.
     pub is_external: bool,
     /// Whether an instance has failed often enough for a crash loop.
     pub(super) is_loop: bool,

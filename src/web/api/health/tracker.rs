@@ -11,8 +11,8 @@
 //! `resolved`, so a problem that returns while it is clearing sends nothing. A warning that becomes critical is sent
 //! again.
 //!
-//! A note is sent only when it first opens, and readers never see it. That about files is kept for as long as its job,
-//! because its finding returns with every new task.
+//! A note is sent only when it first opens, and readers never see it. The note about files is kept for as long as its
+//! job, because its finding returns with every new task.
 
 use super::{Evaluation, Finding, Notification, Receiver};
 use crate::timeouts;
@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The problems of jobs. The other alerts are bounded by the number of hosts, and notes by that of jobs.
+/// The problems of jobs. The other alerts are bounded by the number of hosts, and notes by the number of jobs.
 const JOB_ALERTS: Capacity = Capacity::new(500);
 
 /// The concurrent requests to job URLs.
@@ -49,7 +49,7 @@ struct Entry {
     alert: Alert,
     /// Time since which an unresolved alert has had no finding.
     absent_since: Option<Instant>,
-    /// When it last went from critical to a warning.
+    /// When the problem last went from critical to a warning.
     eased_at: Option<Instant>,
 }
 
@@ -77,7 +77,7 @@ impl Entry {
         self.alert.resolved.is_none() && self.absent_since.is_none()
     }
 
-    /// The role whose share of [`JOB_ALERTS`] it uses.
+    /// The role whose share of [`JOB_ALERTS`] this alert uses.
     fn charged_role(&self) -> Option<&str> {
         charged_role(&self.alert.problem)
     }
@@ -393,7 +393,7 @@ impl Tracker {
         }
         outbox.attempts.remove(&key);
         if let Some(Entry { alert, .. }) = self.entries.get_mut(&key) {
-            // The problem has become critical while the warning was on its way.
+            // The problem has become critical while the warning was being delivered.
             if sent.status == AlertStatus::Firing && alert.problem.severity < sent.problem.severity
             {
                 return;
@@ -424,7 +424,7 @@ fn is_expired(alert: &Alert, now: Timestamp, tables: &Tables) -> bool {
         let job = alert.problem.subject.job();
         return job.is_none_or(|job| tables.job_record(job).is_none());
     }
-    // A kept note would keep that about the next version from being sent.
+    // A retained note would prevent the note about the next version from being sent.
     let record = alert
         .problem
         .subject

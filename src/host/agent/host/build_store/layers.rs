@@ -54,7 +54,7 @@ pub(in crate::host) fn scan(directory: &Path) -> io::Result<Manifest> {
 
 /// Returns the directories that are mounted below a task's sandbox, topmost first.
 pub(crate) fn mounted_trees(task: &TaskDirectory, order: &Order) -> Vec<PathBuf> {
-    // Some tasks can write to their directory, so it must not choose a path outside the store.
+    // A Docker task can write to its task directory, so its list of layers could name a path outside the store.
     if order.container.is_docker() {
         return Vec::new();
     }
@@ -87,14 +87,14 @@ impl BuildStore {
         self.root.join(layer).join(TREE)
     }
 
-    /// Returns the manifest of a complete layer. That of an upload is created when it is first needed.
+    /// Returns the manifest of a complete layer. An upload's manifest is created on first use.
     pub(in crate::host) fn manifest(&self, layer: &str) -> io::Result<Manifest> {
         let path = self.root.join(layer).join(MANIFEST);
         if let Some(bytes) = fs::read(&path).missing_ok()? {
             return Manifest::decode(&bytes);
         }
         let manifest = scan(&self.tree(layer))?;
-        // Another task may be doing the same.
+        // Use a unique name, because another task may be writing the same manifest.
         let temporary = path.with_extension(Rng::from_os().uuid());
         fs::write(&temporary, manifest.encode()?)?;
         // DURABILITY: after a power failure, a truncated manifest would fail every task with this upload.

@@ -65,7 +65,7 @@ pub(in crate::host) fn path(bytes: &[u8]) -> &Path {
     Path::new(OsStr::from_bytes(bytes))
 }
 
-/// Whether an open directory of a layer hides what lower layers have in it.
+/// Whether a layer's directory is opaque in overlayfs, which hides the same directory in lower layers.
 pub(crate) fn is_opaque(directory: impl AsFd) -> bool {
     let mut value = [0];
     fgetxattr(directory, OPAQUE_XATTR, &mut value[..]).is_ok() && value == *b"y"
@@ -147,7 +147,7 @@ impl Manifest {
         Self(changes)
     }
 
-    /// Lays `upper` over this listing, as overlayfs does. The result has neither removals nor hard links.
+    /// Merges the layer `upper` into this listing, as overlayfs does. The result has neither removals nor hard links.
     pub(in crate::host) fn overlay(&mut self, upper: &Self) {
         for (name, item) in &upper.0 {
             let mut item = match &item.kind {

@@ -38,9 +38,9 @@ pub(super) const BUILT: &str = "built";
 const JOBS: &str = "jobs";
 /// The same for an upload or a cache, of which a job keeps only the last.
 const SCRATCH_JOBS: &str = "scratch-jobs";
-/// The [`Usage`] in the directory of a task whose sandbox has layers.
+/// The file in a task directory that stores the [`Usage`], if the task's sandbox has layers.
 const USAGE: &str = "builds";
-/// Ends the purpose of a result on which a task has run stably.
+/// The suffix of a stored [`Purpose`] that marks a build result on which a task has run stably.
 const STABLE: &str = ", stable";
 /// As many as the good versions of a job that the scheduler always keeps.
 const KEPT_PER_JOB: usize = 3;
@@ -94,7 +94,7 @@ impl Usage {
         let mut layers = Vec::new();
         for step in 1..=steps {
             let purpose = Purpose::Result(step).to_string();
-            // An earlier one is from a transfer that has failed.
+            // Take the last entry: any earlier entry was left by a failed transfer.
             let last = self.kept.iter().rfind(|it| it.1 == purpose);
             layers.extend(last.map(|it| it.0.clone()));
         }
@@ -106,7 +106,7 @@ impl Usage {
     }
 }
 
-/// What a job uses a directory of the store for. The numbers are those of steps.
+/// What a job uses a directory of the store for. The numbers identify build steps.
 #[derive(Clone, Copy)]
 pub(super) enum Purpose {
     Cache,
@@ -116,7 +116,7 @@ pub(super) enum Purpose {
     Upload { step: usize, layer: usize },
 }
 
-/// The stored form.
+/// Writes the form that is stored on disk.
 impl fmt::Display for Purpose {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -189,7 +189,7 @@ pub(super) fn root_in(work_dir: &Path) -> PathBuf {
     work_dir.join("builds")
 }
 
-/// The store of the agent that runs a task.
+/// Returns the path of the build store of the agent that runs `task`.
 pub(super) fn root_of(task: &TaskDirectory) -> PathBuf {
     root_in(task.path().ancestors().nth(2).unwrap_or(task.path()))
 }

@@ -161,7 +161,7 @@ pub(in crate::host) fn step_key(order: &Order, step: &Build, earlier: &str) -> S
         .named_secrets
         .iter()
         .filter(|it| step.uses(it));
-    // The paths in a result depend on the layout. COMPAT: existing results keep their keys.
+    // The paths in a build result depend on the sandbox layout. COMPAT: existing results keep their cache keys.
     let kind = if order.runtime.has_clean_workdir {
         "clean step"
     } else {

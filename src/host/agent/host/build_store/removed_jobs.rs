@@ -1,6 +1,7 @@
 //! Releases the builds of jobs that have been removed. Everything blocks.
 //!
-//! A job that the leader does not list may be about to be created, so only one that it has listed before counts.
+//! A job that the leader does not list may be about to be created, so a job counts as removed only if the leader has
+//! listed it before.
 
 use super::order::is_key;
 use super::{BuildStore, JOBS, Purpose, SCRATCH_JOBS, STABLE, UPLOAD_LAYERS_MAX, use_file_name};
@@ -12,16 +13,17 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-/// The jobs that the leader has listed, and whose builds have not been released since.
+/// The file with the jobs that the leader has listed, and whose builds have not been released since.
 const LISTED: &str = "listed-jobs";
 
 impl BuildStore {
-    /// Makes the uses of the jobs that are no longer `deployed` expire. A build that no other job keeps is then due.
+    /// Expires the use records of the jobs that are no longer `deployed`. A build that no other job uses can then be
+    /// deleted.
     pub(in crate::host) fn release_removed(&self, deployed: &BTreeSet<String>) -> io::Result<()> {
         let stored = fs::read(self.root.join(LISTED)).unwrap_or_default();
         let listed: BTreeSet<String> = serde_json::from_slice(&stored).unwrap_or_default();
         let mut removed = &listed - deployed;
-        // A task that is still stopping records its use when it ends.
+        // Skip jobs that still have a task, because a stopping task records its use of the build again when it ends.
         for (job, _) in self.users.lock().values() {
             removed.remove(job);
         }
@@ -60,7 +62,7 @@ impl BuildStore {
     }
 }
 
-/// The names are digests, so the files of a job can be found only by trying each purpose.
+/// The file names are hashes, so the files of a job can be found only by trying each purpose.
 fn use_file_names(job: &str) -> Vec<String> {
     // A build without steps has the empty purpose.
     let mut purposes = vec![String::new(), Purpose::Cache.to_string()];

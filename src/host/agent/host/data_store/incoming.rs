@@ -69,7 +69,7 @@ fn set_aside(path: &Path, name: &str, user: &mut LastUser) -> io::Result<()> {
         if !kept.exists() {
             break (name, kept);
         }
-        // A script can undo a restore within the same second.
+        // The name must be unique, and a script can undo a restore within the same second.
         now = now + Duration::from_secs(1);
     };
     fs::rename(path, &kept)?;
@@ -204,7 +204,7 @@ impl DataStore {
         Ok(())
     }
 
-    /// Gives the new directories their identities, and makes those current that are not yet.
+    /// Assigns identities to the staged directories, and installs each one that is not installed yet.
     pub(super) fn replace_with_staged(
         &self,
         order: &Order,
@@ -309,7 +309,7 @@ impl DataStore {
         replace().map_err(failed(instance))
     }
 
-    /// The directory in which an order's task gets new directories.
+    /// Returns the staging directory in which the order's task receives new data directories.
     fn staging_of(&self, order: &Order) -> Option<PathBuf> {
         let mut directories = order.runtime.data.iter();
         let directory = directories.find(|it| order.runtime.is_incoming(it))?;
@@ -326,7 +326,7 @@ impl DataStore {
         }
     }
 
-    /// Deletes the new directories of an order. Returns whether a task still prevents that.
+    /// Deletes the staged directories of an order. Returns whether a running task still prevents the deletion.
     pub(in crate::host) fn discard_own(&self, order: &Order, is_alive: IsAlive<'_>) -> bool {
         let Some(own) = self.staging_of(order) else {
             return false;

@@ -1,5 +1,5 @@
-//! The content with which a new directory starts. It is staged beside the directory, and becomes that when its task
-//! opens the data, so the directory never exists with a part of it. Every method blocks.
+//! Stages the initial content of a new data directory. The content is prepared next to the directory and renamed into
+//! place when the task opens its data, so the directory never exists with partial content. Every method blocks.
 
 use super::incoming::PREFIX;
 use super::store::{
@@ -13,12 +13,13 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Follows the prefix of all staging directories, so that an abandoned one is deleted like them.
+/// Comes after the prefix of all staging directories, so that an abandoned seed is cleaned up in the same way.
 const INFIX: &str = "seed-";
-/// A directory that is being created without content.
+/// The temporary name of an empty directory while it is being created.
 const EMPTY: &str = ".new";
 
-/// The staging directory of one task, which no other task can mistake for a complete one of its own.
+/// Returns the staging directory of one task. Its name is unique, so that no other task can mistake it for its own
+/// complete copy.
 fn staging_of(instance: &Path, order: &Order, name: &str) -> PathBuf {
     let hash = Sha256::of(format!("{} {name}", order.task)).hex();
     instance.join(format!("{PREFIX}{INFIX}{hash:.16}"))
@@ -62,10 +63,10 @@ impl DataStore {
             )?;
         }
         let filled = Root::beneath(&staging).and_then(fill);
-        // DURABILITY: before the rename, after which nobody would copy the files again.
+        // DURABILITY: sync before the rename, because the files are never copied again after it.
         let synced = filled.and_then(|()| Ok(rustix::fs::syncfs(File::open(&instance)?)?));
         if synced.is_err() {
-            // The disk may be full.
+            // Free the space at once, because the disk may be full.
             remove_tree(&staging)?;
         }
         synced

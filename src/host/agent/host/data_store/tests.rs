@@ -317,7 +317,7 @@ fn survey_adopts_a_directory_and_advances_it_while_its_task_runs() {
 
 #[test]
 fn user_of_a_docker_image_shares_only_data_that_is_closed_to_the_host() {
-    // Without root, all data is closed.
+    // Without root, all data directories are closed to other users.
     if !require_root() {
         return;
     }

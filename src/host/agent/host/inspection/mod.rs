@@ -66,13 +66,13 @@ impl TaskHost {
     }
 }
 
-/// Searches the tasks that are due for their users' data, until [`SEARCH_TIMEOUT`]. Blocks.
+/// Searches each task whose search is due for user data that is not persistent, until [`SEARCH_TIMEOUT`]. Blocks.
 pub(super) fn search_due(shared: &Shared) {
     let deadline = clock::now() + SEARCH_TIMEOUT;
     let meters = shared.limiter.meters();
     for (task, _) in meters.iter().take_while(|_| clock::now() < deadline) {
         if shared.usage.is_search_due(task) {
-            // Each task gets the whole time, so that a large tree is never cut off only because it comes last.
+            // Each task gets the full timeout, so that a large tree is never cut off only because it comes last.
             let deadline = clock::now() + SEARCH_TIMEOUT;
             inspect_task(shared, task, &[], InspectionScope::Files, deadline);
         }
@@ -99,7 +99,8 @@ fn inspect_task(
             .or_else(|| programs::find_missing(pids, work_dir))
             .or_else(|| programs::find_missing_command(pids, &order));
     }
-    // Other services have no visitors, and those from Apache Aurora use their sandbox for scratch files.
+    // Services without exposed ports have no visitors, and Apache Aurora's services use their sandbox for scratch
+    // files.
     let ready_at = if order.runtime.expose.is_empty() {
         None
     } else {

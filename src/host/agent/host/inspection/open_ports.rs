@@ -1,4 +1,5 @@
-//! Finds the open ports of a task that its owner may take for closed. The agent closes only those behind an `Expose`.
+//! Finds a task's open ports that its owner may assume to be closed. The agent's firewall closes only the ports behind
+//! an `Expose`.
 
 use aurora_executor::os::{listening_sockets, proc};
 use aurora_protocol::order::Order;
@@ -6,7 +7,7 @@ use std::collections::BTreeSet;
 
 const PORTS_MAX: usize = 8;
 
-/// The sockets of a private network are not in the host's table.
+/// Finds nothing for a task in a private network, whose sockets are not in the host's socket table.
 pub(super) fn find(pids: &[i32], order: &Order) -> Vec<u16> {
     let sockets = pids.iter().copied().flat_map(proc::sockets_of);
     let inodes = BTreeSet::from_iter(sockets.map(|(_, inode)| inode));

@@ -18,7 +18,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// Programs unpack or compile others into these, and delete them again.
+/// Programs unpack or compile other programs into these directories, and delete them again.
 const TEMPORARY: [&str; 5] = ["/dev", "/proc", "/run", "/tmp", "/var/tmp"];
 const PATH_BYTES_MAX: usize = 4_096;
 /// The kernel reads no more of a `#!` line.
@@ -39,7 +39,8 @@ pub(super) fn find_missing(pids: &[i32], work_dir: &Path) -> Option<String> {
     Some(missing.find(is_of_host)?.display().to_string())
 }
 
-/// Returns the program of the job's `command`, if it is gone. No process shows a launcher script after its `exec`.
+/// Returns the program of the job's `command`, if it is missing. A launcher script cannot be found through its process
+/// after it has called `exec`.
 pub(super) fn find_missing_command(pids: &[i32], order: &Order) -> Option<String> {
     let runtime = &order.runtime;
     let processes = Vec::from_iter(JobData::parse(&order.data).into_processes());
@@ -85,7 +86,7 @@ fn missing_program(pid: i32) -> Option<PathBuf> {
     if !is_missing(&root, &path) && !lacks_interpreter {
         return None;
     }
-    // The link of a virtual environment leads to the file that was removed.
+    // A virtual environment's symlink may point to the executable that was removed.
     let executable = fs::read_link(process.join("exe")).ok()?;
     let deleted = executable
         .as_os_str()

@@ -1,8 +1,9 @@
-//! Recognizes by their paths the files that a program can create again, so that their loss needs no warning.
+//! Recognizes, by path, the files that a program can recreate, so that their loss needs no warning.
 
 use std::path::Path;
 
-/// Not even a database in these matters. A headless browser keeps some in `.config` and `.pki`.
+/// The names of caches and temporary directories. Even databases in them are ignored: a headless browser keeps some in
+/// `.config` and `.pki`.
 const TRANSIENT: [&str; 7] = [
     ".config",
     ".git",
@@ -12,10 +13,11 @@ const TRANSIENT: [&str; 7] = [
     "node_modules",
     "site-packages",
 ];
-/// Hold logs, build output, or the state of tools.
+/// The names of directories that hold logs, build output, or the state of tools.
 const OUTPUT_DIRECTORIES: &str = ".bundle .files .gunicorn .m2 .next .npm .nuxt .output .pm2 .svelte-kit .venv .yarn \
                                   _build build dist log logs out staticfiles target temp vendor venv";
-/// The same, by their whole path. Laravel has compiled views and sessions in `storage/framework`.
+/// Like [`OUTPUT_DIRECTORIES`], but matched by the whole path. Laravel has compiled views and sessions in
+/// `storage/framework`.
 const OUTPUT_PATHS: &str =
     "/etc /run /var/lock /var/run /var/spool public/assets public/packs storage/framework";
 const OUTPUT_EXTENSIONS: &str = "lock log mo out pid pyc tmp tsbuildinfo";
@@ -24,7 +26,8 @@ const OUTPUT_EXTENSIONS: &str = "lock log mo out pid pyc tmp tsbuildinfo";
 pub(super) fn is_transient(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_cache = name.rsplit(['.', '-', '_']).next() == Some("cache");
-    // Some frameworks keep their database there by default. Browsers and backups name theirs differently.
+    // Some frameworks keep their database in `tmp` by default. The temporary databases of browsers and backups have
+    // other names.
     let is_temporary = is_in_tmp(path) && !name.contains(".db") && !name.contains(".sqlite");
     is_cache
         || is_temporary

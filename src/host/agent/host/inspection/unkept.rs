@@ -1,4 +1,4 @@
-//! Finds the databases and other files that a task has written, and that end with it.
+//! Finds the databases and other files that a task has written, and that are lost when the task ends.
 //!
 //! Data directories and volumes need no exception: they are mounted only in the task's own namespace.
 
@@ -20,10 +20,11 @@ use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// Limits the entries that a task has written; those of the deploy cost only time. The search is breadth-first, because
-/// a database is rarely deep in a tree.
+/// Maximum number of entries written by the task that a search visits; deployed files do not count. The search is
+/// breadth-first, because a database is rarely deep in a tree.
 const ENTRIES_MAX: usize = 5_000;
-/// What a task writes until this long after it has become ready, its successor probably writes too.
+/// Files that a task writes up to this long after becoming ready count as start-up files, which the next task probably
+/// recreates.
 const WARM_UP_SECS: i64 = 10;
 /// Files at the top of the directories of PostgreSQL, MySQL and MongoDB.
 const SERVER_FILES: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
@@ -31,11 +32,11 @@ const SERVER_FILES: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
 /// The result of a search.
 #[derive(Default)]
 pub(super) struct Found {
-    /// Databases come first.
+    /// All paths that were found, with databases first.
     pub(super) all: BTreeSet<Unkept>,
-    /// A path that was written after the start-up.
+    /// A path that was written after the task's start-up.
     pub(super) late: Option<String>,
-    /// Whether the search has run out of entries or time.
+    /// Whether the search reached its limit on entries or time.
     pub(super) is_incomplete: bool,
 }
 
@@ -54,7 +55,8 @@ pub(super) fn find(
     ready_at: Option<Timestamp>,
     deadline: Instant,
 ) -> Found {
-    // The lock file dates the task's start: it is created after the sandbox has been filled, and is never written.
+    // The lock file's timestamp is the task's start time: the file is created after the sandbox has been filled, and is
+    // never written.
     let Ok(start) = lstat(task.join(paths::LOCK)) else {
         return Found::default();
     };
@@ -91,7 +93,8 @@ pub(super) fn find(
         });
         found.extend(searched.unwrap_or_default());
     }
-    // No `as_owner` here: the image's files belong to several users, and cannot be links to files of the host.
+    // Do not switch to the task's user with `as_owner`: the image's files belong to several users, and cannot be links
+    // to files of the host.
     if let Ok(upper) = Root::beneath(&task.join(paths::LAYER).join("upper")) {
         let image = spec.image.unwrap_or_default();
         found.extend(search(
@@ -116,13 +119,14 @@ fn open_layers(store: &Path, names: &[String]) -> Vec<Root> {
 
 struct Search<'a> {
     root: Root,
-    /// The path of `root` for the task.
+    /// The path at which the task sees `root`.
     top: &'a Path,
-    /// The read-only layers that `root` covers.
+    /// The read-only overlay layers below `root`.
     lower: Vec<Root>,
-    /// Dates the task's start, if only times tell its files from those of the deploy.
+    /// A file whose timestamp is the task's start time. Set if only timestamps distinguish written files from deployed
+    /// files.
     start: Option<&'a Stat>,
-    /// In seconds since the epoch.
+    /// The end of the task's start-up, in seconds since the epoch.
     serving_since: i64,
     runtime: &'a RuntimeConfig,
     entries_left: usize,
@@ -135,23 +139,25 @@ struct Search<'a> {
 struct Listing {
     directories: Vec<PathBuf>,
     written: Vec<PathBuf>,
-    /// Those that were written after the start-up.
+    /// The entries that were written after the task's start-up.
     late: BTreeSet<PathBuf>,
-    /// Whether it had contents before the task started.
+    /// Whether the directory had contents before the task started.
     is_deployed: bool,
 }
 
 impl Search<'_> {
     fn run(mut self) -> Found {
-        // The top-level directories of an image belong to its system, so there `Data` must go further down.
+        // In an image, the top-level directories belong to the operating system, so a suggested `Data` path must be
+        // deeper.
         let depth_max = if self.top == Path::new("/") {
             usize::MAX
         } else {
             1
         };
-        // Each directory comes with its parent that has nothing from the deploy, if any. `Data` could replace that.
+        // Each directory is queued with its ancestor that has no deployed files, if any. A `Data` directory could
+        // replace that ancestor.
         let mut pending = VecDeque::from([(PathBuf::new(), None)]);
-        // The other files, by their top-level entry.
+        // The written files outside such directories, grouped by their top-level entry.
         let mut scattered = BTreeMap::<OsString, Vec<PathBuf>>::new();
         while !self.found.is_incomplete
             && let Some((directory, fresh)) = pending.pop_front()
@@ -241,8 +247,8 @@ impl Search<'_> {
         listing
     }
 
-    /// Whether an entry stands for one in the `lower` directories. overlayfs copies a file as soon as it is opened for
-    /// writing or gets another mode, and the executor replaces templates.
+    /// Whether an entry is only a copy of an entry in the `lower` directories. overlayfs copies a file as soon as it is
+    /// opened for writing or gets another mode, and the executor replaces templates.
     fn is_copy(&self, path: &Path, stat: &Stat, parent: &OwnedFd, lower: &[OwnedFd]) -> bool {
         let name = path.file_name().unwrap_or_default();
         let find = |directory| {
@@ -260,14 +266,14 @@ impl Search<'_> {
         let has_same_time =
             (stat.st_mtime, stat.st_mtime_nsec) == (original.st_mtime, original.st_mtime_nsec);
         if stat.st_size == original.st_size {
-            // Comparing the times first spares the reading of a whole tree after `chmod -R`.
+            // Comparing the times first avoids reading a whole tree after `chmod -R`.
             return has_same_time || has_same_content([parent, lower], name).unwrap_or(false);
         }
         let mut templates = self.runtime.files.iter().filter(|it| it.is_rendered);
         has_same_time && templates.any(|it| it.path == "." || path.starts_with(&it.path))
     }
 
-    /// Records the databases among files, and returns the others that a program would not create again.
+    /// Records the databases in `written`. Returns the remaining files, except those that a program would recreate.
     fn take_databases(&mut self, written: Vec<PathBuf>) -> Vec<PathBuf> {
         let mut others = Vec::new();
         for path in written {
@@ -277,7 +283,7 @@ impl Search<'_> {
                 .iter()
                 .find_map(|it| bytes.strip_suffix(it.as_bytes()));
             let database = stem.map_or(&*path, |it| Path::new(OsStr::from_bytes(it)));
-            // A reader writes to the shared memory file too.
+            // Ignore SQLite's shared memory file, to which readers write too.
             if !bytes.ends_with(b"-shm") && self.root.open_file(database).is_ok_and(is_sqlite) {
                 self.add(UnkeptKind::Database, database);
             } else if stem.is_none() && !recreated::is_output(&self.top.join(&path)) {
@@ -324,7 +330,8 @@ fn is_hidden(name: &OsStr) -> bool {
     name.as_bytes().starts_with(b".")
 }
 
-/// Needs both times: an archive can date a file in the future, and `chmod` sets the change time.
+/// Checks both the modification time and the change time: an archive can date a file in the future, and `chmod` sets
+/// the change time.
 fn is_written_since(file: &Stat, start: &Stat) -> bool {
     let start = (start.st_mtime, start.st_mtime_nsec);
     (file.st_mtime, file.st_mtime_nsec) >= start && (file.st_ctime, file.st_ctime_nsec) >= start

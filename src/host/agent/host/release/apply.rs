@@ -1,6 +1,6 @@
 //! Applies a release to a kept working directory, as dpkg treats configuration files.
 //!
-//! A path gets the release's version only if it differs from the last release, and the directory still has that one's.
+//! A path is updated only if the new release changes it, and the directory still has the previous release's version.
 //! Each such change is one atomic operation, and is listed in the record before it is made. After an interruption, the
 //! directory therefore shows which release each path is from, and any release can be applied next.
 //!
@@ -26,7 +26,7 @@ const SINGLE_SYNCS_MAX: usize = 200;
 pub(super) struct Release {
     pub(super) id: String,
     pub(super) entries: Entries,
-    /// The top-level directories that only its build has, and has filled.
+    /// The non-empty top-level directories that come only from the release's build.
     pub(super) build_directories: BTreeSet<Name>,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct Release {
 struct Change<'a> {
     name: &'a Name,
     content: Option<&'a Content>,
-    /// What the directory had when that was decided.
+    /// The version of the file that the directory had when the change was planned.
     replaces: Option<Version>,
 }
 
@@ -48,12 +48,13 @@ pub(super) struct Applier<'a> {
     pub(super) directory: &'a KeptDirectory,
     /// Opens a file of the release.
     pub(super) content: &'a dyn Fn(&Path) -> io::Result<File>,
-    /// Is called before each write.
+    /// Called before each write.
     pub(super) is_cancelled: &'a dyn Fn() -> bool,
 }
 
 impl Applier<'_> {
-    /// Applies `release`, or without one the recorded release again, after deleting the `disposable` paths.
+    /// Deletes the `disposable` paths, and then applies `release`. Without a `release`, applies the recorded release
+    /// again.
     pub(super) fn apply(
         &self,
         record: &mut Record,
@@ -67,7 +68,7 @@ impl Applier<'_> {
             Some(mut release) => {
                 self.dispose(record, disposable)?;
                 self.leave_out_build(&mut release)?;
-                // A file that an earlier release has removed is simply the program's from now on.
+                // A file that an earlier release removed is no longer a conflict: it now belongs to the program.
                 record
                     .conflicts
                     .retain(|it| record.entries.contains_key(it));
@@ -118,13 +119,13 @@ impl Applier<'_> {
         record.write(self.directory)
     }
 
-    /// Records those changes of an interrupted attempt that it has made.
+    /// Records the changes that an interrupted attempt had completed.
     fn recover(&self, record: &mut Record) -> io::Result<()> {
         self.remove_staging()?;
         if record.pending.is_empty() {
             return Ok(());
         }
-        // DURABILITY: a change that a crash of the agent has left unsynced is about to count as made.
+        // DURABILITY: an agent crash may have left changes unsynced, and they are about to be recorded as complete.
         self.sync_all()?;
         for (name, content) in std::mem::take(&mut record.pending) {
             let found = self.directory.find(&name)?;
@@ -141,10 +142,11 @@ impl Applier<'_> {
         Ok(())
     }
 
-    /// Deletes paths, and forgets that the release had them, so that they count as added.
+    /// Deletes the `disposable` paths and drops them from the record, so that the release adds them again.
     fn dispose(&self, record: &mut Record, disposable: &[Name]) -> io::Result<()> {
         let mut paths = Vec::from_iter(disposable);
-        // The directory has only the mount point of these, which a running cron job may be using.
+        // Skip paths in build directories: only their mount points are stored here, and a running cron job may be using
+        // them.
         paths.retain(|it| {
             !record
                 .build_directories
@@ -157,7 +159,8 @@ impl Applier<'_> {
             record.entries.retain(|name, _| !is_disposable(name));
             record.created.retain(|it| !is_disposable(it));
             record.id.clear();
-            // ORDER: before the deletion, which would otherwise pass for the program's after a crash.
+            // ORDER: save the record first. After a crash, the deletion would otherwise look like a change by the
+            // program.
             self.save(record)?;
         }
         for name in paths {
@@ -169,7 +172,8 @@ impl Applier<'_> {
         Ok(())
     }
 
-    /// Reduces the build's directories to mount points. One that would hide files is applied like any other instead.
+    /// Reduces the build's directories to empty mount points. A directory whose mount would hide existing files is
+    /// copied like any other instead.
     fn leave_out_build(&self, release: &mut Release) -> io::Result<()> {
         for top in release.build_directories.clone() {
             if self.directory.is_vacant(&top)? {
@@ -183,7 +187,7 @@ impl Applier<'_> {
         Ok(())
     }
 
-    /// Takes the directory and `record` to the entries of `target`. The caller stores the record.
+    /// Updates the directory and `record` to match `target`. The caller stores the record.
     fn update(&self, record: &mut Record, target: &Entries) -> io::Result<()> {
         let removed = record
             .entries
@@ -229,7 +233,7 @@ impl Applier<'_> {
                 .collect();
             self.save(record)?;
             let made = self.stage(&changes).and_then(|()| self.commit(&changes));
-            // Also after a failure, because the disk may be full.
+            // Clean up after a failure too, because the disk may be full.
             self.remove_staging()?;
             conflicts.extend(made?);
             record.pending.clear();
@@ -245,7 +249,7 @@ impl Applier<'_> {
         Ok(())
     }
 
-    /// Decides on a path whose content in the `new` release differs from that in the recorded one.
+    /// Decides what to do with a path whose content differs between the `new` release and the recorded release.
     fn decide(
         &self,
         name: &[u8],
@@ -256,7 +260,7 @@ impl Applier<'_> {
         let directory = self.directory;
         let old = record.entries.get(name);
         if old == Some(&Content::Directory) {
-            // The release removes it. It stays if it still has files.
+            // The release removes this directory. The directory stays if it still has files.
             let is_directory = found.file_type() == Some(FileType::Directory);
             return Ok(if is_directory {
                 Decision::Change
@@ -292,7 +296,8 @@ impl Applier<'_> {
             self.stage_entry(change, &staged, syncs_each)
                 .map_err(named(path(change.name)))?;
         }
-        // DURABILITY: before the renames. After a power failure, a truncated file would pass for the program's.
+        // DURABILITY: sync before the renames. After a power failure, a truncated file would look like a change by the
+        // program.
         if syncs_each { Ok(()) } else { self.sync_all() }
     }
 
@@ -329,7 +334,7 @@ impl Applier<'_> {
                 overtaken.push(change.name.clone());
             }
         }
-        // DURABILITY: before the record says that the changes were made.
+        // DURABILITY: sync before the record lists the changes as complete.
         if changes.len() > SINGLE_SYNCS_MAX {
             self.sync_all()?;
             return Ok(overtaken);
@@ -338,7 +343,7 @@ impl Applier<'_> {
             .iter()
             .flat_map(|it| path(it.name).ancestors().skip(1));
         for parent in BTreeSet::from_iter(parents) {
-            // The release may have removed it.
+            // The release may have removed the parent directory.
             if let Ok(directory) = self.directory.root.open(parent, OFlags::DIRECTORY) {
                 fsync(directory)?;
             }
@@ -346,11 +351,11 @@ impl Applier<'_> {
         Ok(overtaken)
     }
 
-    /// Returns whether the path was still as it was examined.
+    /// Makes one change. Returns false if the path was modified after it was examined.
     fn commit_entry(&self, number: usize, change: &Change<'_>) -> io::Result<bool> {
         let root = &self.directory.root;
         let found = self.directory.find(change.name)?;
-        // The time of a directory changes with its content.
+        // The modification time of a directory changes with its content.
         let is_directory = found.file_type() == Some(FileType::Directory);
         let concerns_directory =
             is_directory && matches!(change.content, Some(Content::Directory) | None);
@@ -386,7 +391,7 @@ fn staged_path(number: usize) -> PathBuf {
     Path::new(STAGING).join(number.to_string())
 }
 
-/// Returns `old` without the paths that are a directory in only one of two releases, if there are any.
+/// Returns `old` without the paths that change between directory and file in `new`, or `None` if there are none.
 fn without_changed_kinds(old: &Entries, new: &Entries) -> Option<Entries> {
     let is_directory = |content: &Content| *content == Content::Directory;
     let mut changed = Vec::new();

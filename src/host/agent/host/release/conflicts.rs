@@ -1,4 +1,4 @@
-//! Reports the files of which a task has the program's version in place of its release's. Everything blocks.
+//! Reports conflicts: files for which a task has the program's version instead of the release's. Everything blocks.
 
 use super::record::{Content, Name, Record};
 use crate::host::directory::TaskDirectory;
@@ -10,7 +10,8 @@ use aurora_protocol::order::Order;
 use std::collections::BTreeSet;
 use std::io;
 
-/// The conflicts at the task's start, each with the release's version. Unlike the record, the task cannot change it.
+/// The file that lists the conflicts at the task's start, each with the release's version. The task cannot change this
+/// file, unlike the release record.
 const FILE: &str = "conflicts";
 /// The number of paths that a failure message names.
 const NAMED_MAX: usize = 3;
@@ -64,7 +65,7 @@ pub(in crate::host) fn current(
     all.iter().map(|it| shown(&it.0)).collect()
 }
 
-/// Describes the conflicts for the message of a failed task, because no inspection finds them once it has ended.
+/// Describes the conflicts for the message of a failed task, because no inspection finds them once the task has ended.
 fn failure_hint(conflicts: &BTreeSet<Name>) -> String {
     let first = conflicts.iter().take(NAMED_MAX);
     let mut names = Vec::from_iter(first.map(|it| escape_line(&shown(it))));

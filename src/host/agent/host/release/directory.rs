@@ -16,7 +16,7 @@ use std::path::Path;
 #[derive(Debug)]
 pub(super) enum Found {
     Nothing,
-    /// A parent is a file, a symlink or a mount point, or cannot be entered.
+    /// The path is unreachable: a parent is a file, a symlink or a mount point, or cannot be entered.
     Blocked,
     Entry(Entry, Box<Stat>),
 }
@@ -33,7 +33,7 @@ impl Found {
         Some(FileType::from_raw_mode(self.stat()?.st_mode))
     }
 
-    /// Changes with every write to a file, and when it is replaced.
+    /// Returns a value that changes whenever the file is written or replaced.
     pub(super) fn version(&self) -> Option<Version> {
         let stat = self.stat()?;
         Some((
@@ -75,7 +75,7 @@ impl KeptDirectory {
         Ok(())
     }
 
-    /// Whether it has no files yet.
+    /// Whether the directory has no files yet.
     pub(super) fn is_unused(&self) -> io::Result<bool> {
         for name in self.names_in(b"")? {
             let is_own = [TEMPORARY_FILE, "lost+found"]
@@ -123,7 +123,7 @@ impl KeptDirectory {
         }
     }
 
-    /// Whether what was `found` at a path has this content, whatever its mode and its times.
+    /// Whether the entry `found` has this content. Ignores the entry's mode and timestamps.
     pub(super) fn has(
         &self,
         name: &[u8],

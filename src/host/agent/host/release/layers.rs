@@ -18,7 +18,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// Python rewrites its bytecode when a source file has another time, so the build's copy would always conflict.
+/// Python rewrites its bytecode when a source file's timestamp changes, so the build's copy would always conflict.
 const BYTECODE: &str = "__pycache__";
 
 /// The layers of one task. All paths are relative to its sandbox.
@@ -26,18 +26,18 @@ pub(in crate::host) struct Layers<'a> {
     store: &'a BuildStore,
     order: &'a Order,
     layout: SandboxLayout,
-    /// From the lowest one up, like `results`, which lie above them.
+    /// The layers of the uploads, lowest first. The layers in `results` are above them, in the same order.
     uploads: Vec<String>,
     results: Vec<String>,
     /// Identifies `results` on any host.
     build_id: Option<String>,
 }
 
-/// Open directories that are laid over each other, the topmost first.
+/// The open directories of an overlay, topmost first.
 pub(super) struct Trees(pub(super) Vec<Root>);
 
 impl Trees {
-    /// Opens a file that their merged listing has.
+    /// Opens a file from the merged listing of the directories.
     pub(super) fn open_file(&self, path: &Path) -> io::Result<File> {
         for tree in &self.0 {
             if tree
@@ -66,7 +66,7 @@ impl<'a> Layers<'a> {
     ) -> Self {
         let usage = Usage::read(task, order);
         let mut results = usage.results(order.runtime.build_steps.len());
-        // Root in a Docker container can write to its task's directory.
+        // Validate the keys, because root in a Docker container can write to its task's directory.
         results.retain(|it| order::is_key(it));
         Self {
             store,
@@ -112,7 +112,7 @@ impl<'a> Layers<'a> {
         Ok(merged)
     }
 
-    /// Lists the release. Returns its templates and secret files apart, because each task makes its own.
+    /// Lists the release. Returns its templates and secret files separately, because each task generates its own.
     pub(super) fn list(&self) -> io::Result<(Manifest, Vec<PathBuf>)> {
         let runtime = &self.order.runtime;
         let workdir = self.layout.workdir("");
@@ -136,7 +136,7 @@ impl<'a> Layers<'a> {
         Ok((listing, task_files))
     }
 
-    /// Returns the top-level directories that only the build has, and has filled.
+    /// Returns the non-empty top-level directories that come only from the build.
     pub(in crate::host) fn build_directories(&self) -> io::Result<BTreeSet<PathBuf>> {
         Ok(self.build_directories_in(&self.merge(self.results.iter())?))
     }
@@ -185,9 +185,9 @@ impl<'a> Layers<'a> {
         })
     }
 
-    /// Returns the job's `disposable` paths. A plain one applies to both the working directory and `HOME`.
+    /// Returns the job's `disposable` paths. A path without `~/` applies to both the working directory and `HOME`.
     pub(super) fn disposable(&self) -> Vec<Name> {
-        // It must end with its task, or every later release would pass its health checks.
+        // The snooze file must not outlive its task, or every later release would pass its health checks.
         let mut names = vec![name_of(&self.layout.workdir("").join(paths::SNOOZE))];
         for path in self
             .order
@@ -211,7 +211,7 @@ impl<'a> Layers<'a> {
     }
 }
 
-/// Whether a path is in the working directory or `HOME`, and is not one of those.
+/// Whether a path is inside the working directory or `HOME`, rather than one of these two directories itself.
 fn is_inner(path: &Path) -> bool {
     path.iter().nth(1).is_some()
 }

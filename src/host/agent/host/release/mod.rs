@@ -43,7 +43,7 @@ use record::Record;
 use std::io;
 use std::sync::Arc;
 
-/// Stands for a build step in the purpose of uploads that are unpacked only to be copied.
+/// The step number that is recorded for uploads that are unpacked only to be copied, and belong to no build step.
 const NO_STEP: usize = 0;
 
 /// Stages the content of the data directories that the task is about to create.
@@ -56,7 +56,7 @@ pub(super) async fn seed(builder: &Builder<'_>) -> Result<(), Unbuilt> {
     {
         return Ok(());
     }
-    // The old sandbox must not be collected meanwhile.
+    // The garbage collector must not delete the old sandbox during the copy.
     let copying = task.shared.ended_sandboxes.read_arc().await;
     let usage = unpack(builder).await?;
     let old = order
@@ -90,7 +90,7 @@ pub(super) async fn seed(builder: &Builder<'_>) -> Result<(), Unbuilt> {
         },
     );
     seeded.await?;
-    // The task does not use the uploads of the old one any longer.
+    // The new task no longer needs the uploads of the old task.
     Ok(builder.save_usage(&usage)?)
 }
 
@@ -109,7 +109,7 @@ pub(super) async fn enter(builder: &Builder<'_>) -> Result<(), Unbuilt> {
     .await
 }
 
-/// Whether a task applies its release. `aurora run` does that only to a directory that it creates.
+/// Whether a task applies its release to `data`. `aurora run` applies it only to a directory that the run creates.
 fn applies(order: &Order, data: &DataDirectory) -> bool {
     let is_service = order.runtime.kind() == TaskKind::Regular;
     data.of.is_none() && (is_service || !order.existing_data.contains(&data.name))
@@ -124,9 +124,9 @@ async fn unpack(builder: &Builder<'_>) -> Result<Usage, Unbuilt> {
     Ok(usage)
 }
 
-/// Runs `work` on a thread, and reports now and then that it continues.
+/// Runs `work` on a thread, and periodically reports progress.
 ///
-/// It is awaited even if the task is killed, so that the next task cannot open the directory meanwhile.
+/// The thread is awaited even if the task is killed, so that the next task cannot open the directory meanwhile.
 async fn run(
     builder: &Builder<'_>,
     activity: &str,
@@ -156,13 +156,13 @@ async fn run(
     }
 }
 
-/// Opens the data that keeps the working directory of an order.
+/// Opens the data directory that stores the working directory of an order's task.
 fn open(shared: &Shared, order: &Order, data: &DataDirectory) -> io::Result<KeptDirectory> {
     let path = store::path_of(&shared.data.root, order, data);
     Ok(KeptDirectory::new(Root::beneath(&path)?))
 }
 
-/// Applies the release if that is the task's duty, and tells the executor what to mount. Blocks.
+/// Applies the release if this task is responsible for that, and records what the executor must mount. Blocks.
 fn prepare(
     shared: &Shared,
     order: &Order,
@@ -180,7 +180,7 @@ fn prepare(
     let directory = open(shared, order, data)?;
     let mut record = match as_user(user, || Record::read(&directory)) {
         Ok(record) => record,
-        // This is the means to repair it.
+        // `aurora run` must still start, because the user needs it to repair the record.
         Err(_) if runtime.kind() == TaskKind::Run => {
             return as_user(user, || directory.create_layout());
         }

@@ -10,7 +10,7 @@ use std::path::Path;
 pub(super) const FILE: &str = ".release";
 pub(super) const TEMPORARY_FILE: &str = ".release.new";
 const VERSION: u8 = 1;
-/// Room for about a million files.
+/// Large enough for a record of about a million files.
 const BYTES_MAX: u64 = 128 << 20;
 
 /// A path in the data directory, such as `app/index.php`. In a sorted list, each directory precedes its content.
@@ -50,15 +50,15 @@ pub(super) fn is_within(name: &[u8], top: &[u8]) -> bool {
 /// The default is the record of a directory to which no release has been applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
-    /// Identifies the release. Empty until all of it has been applied.
+    /// Identifies the release. Empty until the release has been applied completely.
     pub(super) id: String,
-    /// What the release has, whether or not the directory has the same.
+    /// The entries of the release, whether or not the directory matches them.
     pub(super) entries: Entries,
     /// The changes that may or may not have been made. `None` is a removal.
     pub(super) pending: BTreeMap<Name, Option<Content>>,
     /// The directories that tasks mount from their build. `entries` has only their mount points.
     pub(super) build_directories: BTreeSet<Name>,
-    /// The paths at which the program's version has stayed in place of a change.
+    /// The paths at which the program's version was kept instead of the release's new version.
     pub(super) conflicts: BTreeSet<Name>,
     /// The files that the program had before a release added them. No release removes them, not even in a rollback.
     pub(super) created: BTreeSet<Name>,

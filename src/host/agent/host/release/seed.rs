@@ -1,5 +1,5 @@
-//! Fills a new data directory with what the instance's last task had at its path, or else with the release's files.
-//! Everything blocks.
+//! Fills a new data directory with the files that the instance's last task had at that path, or else with the release's
+//! files. Everything blocks.
 
 use super::directory::KeptDirectory;
 use super::layers::{Layers, Trees, entries_of};
@@ -89,7 +89,8 @@ impl Selection {
             .filter(|it| it.0.parent() == Some(&workdir))
         {
             let name = path.file_name().unwrap_or_default();
-            // Editions 1 and 2 have one directory for both, so the program may look for a hidden entry in either.
+            // Editions 1 and 2 use one directory as both the working directory and `HOME`, so the program may look for
+            // a dotfile in either.
             if !layout.is_clean() && name.as_encoded_bytes().starts_with(b".") {
                 selection.add(listing, path, &Path::new(workdir::HOME).join(name));
             }
@@ -123,7 +124,7 @@ impl OldTask {
         let layout = SandboxLayout::of(order);
         let layers = Layers::of(&shared.builds, directory, order);
         let (release, task_files) = layers.list()?;
-        // Even a sandbox that was a copy of the release then has only what the task has written.
+        // After this, even a sandbox that was a copy of the release contains only what the task has written.
         directory.remove_uploads()?;
         let mut listing = Manifest::default();
         listing.overlay(&release);
@@ -194,7 +195,7 @@ pub(super) fn stage(
     };
     for (name, link) in new {
         if link.is_workdir() {
-            // The release is applied to it afterwards, with or without these files.
+            // The release is applied to the working directory later, whether or not an old task provides files.
             if let Some(old) = &old {
                 shared
                     .data
@@ -213,7 +214,8 @@ pub(super) fn stage(
     Ok(())
 }
 
-/// Lists the task's own release, unless it has nothing at this path. The first listing reads all its files.
+/// Lists the task's own release, unless the release has nothing at this path. The first listing reads all files of the
+/// release.
 fn release_with(
     shared: &Shared,
     order: &Order,

@@ -21,7 +21,7 @@ enum Node {
     Link(String),
 }
 
-/// By path in the working directory.
+/// The files, by their path in the working directory.
 type Tree = BTreeMap<PathBuf, Node>;
 
 fn parents(path: &Path) -> impl Iterator<Item = &Path> {
@@ -30,7 +30,7 @@ fn parents(path: &Path) -> impl Iterator<Item = &Path> {
         .filter(|it| !it.as_os_str().is_empty())
 }
 
-/// Replaces whatever is in the way.
+/// Inserts a node, and replaces any entries that conflict with its path.
 fn put(tree: &mut Tree, path: &Path, node: Node) {
     tree.retain(|it, _| !it.starts_with(path));
     tree.extend(parents(path).map(|it| (it.to_owned(), Node::Directory)));
@@ -185,8 +185,8 @@ impl Site {
     }
 }
 
-/// The manual's table. Returns the directory afterwards, and the new conflicts among files and symlinks. Updates the
-/// files of the release that the program had `created` first.
+/// A model of the manual's table of release rules. Returns the directory afterwards, and the new conflicts among files
+/// and symlinks. Updates the files of the release that the program had `created` first.
 fn model(
     disk: &Tree,
     old: &Tree,
@@ -240,7 +240,7 @@ fn random_node(rng: &mut Rng) -> Option<Node> {
     match rng.index(10) {
         0 | 1 => None,
         2 => Some(Node::Directory),
-        // The first leads out of the directory from its top level.
+        // The first target points out of the directory from its top level.
         3 => Some(Node::Link(["../../outside", "a"][rng.index(2)].to_owned())),
         _ => Some(Node::File(
             ["", "one", "two", "three"][rng.index(4)].to_owned(),

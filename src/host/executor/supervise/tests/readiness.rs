@@ -178,7 +178,7 @@ fn timeout_stops_the_task_and_runs_final_processes() {
     );
 }
 
-/// Completes the open probe of the port with a status, and waits for the next. Returns the time until that.
+/// Completes the open probe of the port with a status, and waits for the next. Returns the time until the next probe.
 fn answer(world: &mut World, status: Option<u16>) -> Duration {
     let failure = status
         .is_none_or(|it| it >= 500)

@@ -77,7 +77,7 @@ impl Updater {
 
     /// Returns whether the task's termination is a failure.
     fn count_failure(&mut self, task: &ScheduledTask) -> bool {
-        // A drain, a restart or the update itself has stopped the task, or it has done its work.
+        // A drain, a restart or the update itself has stopped the task, or the task has exited cleanly.
         if is_stop_requested(task) || task.is_clean_service_exit() {
             return false;
         }

@@ -382,7 +382,8 @@ impl Updater {
         }
     }
 
-    /// A worker that exits after each batch of work may never run for as long as the watch, so its batches add up.
+    /// A worker that exits after each batch of work may never run for as long as the watch, so the run times of its
+    /// tasks are added up.
     fn remaining_watch(&self, task: &ScheduledTask, job: &impl JobView) -> Duration {
         let mut remaining = self.min_wait;
         let mut ancestor = task.ancestor.clone();

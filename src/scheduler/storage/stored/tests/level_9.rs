@@ -44,6 +44,6 @@ fn mark_of_a_failing_version_is_frozen() {
     let ops = vec![Op::Version(VersionOp::Put(marked.into()))];
     assert_eq!(required_level(&ops), 9);
     let bytes = hex::encode(encode(&batch(ops), 9));
-    // The mark is a bit among those of the present fields, which precede the version's number.
+    // The mark is one bit in the bitmap of present fields, which precedes the version's number.
     assert!(bytes.contains("bc03ff1704"), "{bytes}");
 }

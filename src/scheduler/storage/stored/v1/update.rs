@@ -114,7 +114,7 @@ impl ReplyResultV1 {
                 finished: *status == PulseStatus::Finished,
             },
             ReplyResult::Update(key) => Self::Update(UpdateKeyV1::of(key)),
-            // Its command needs a later format.
+            // The undo command is stored only in a later format.
             ReplyResult::Undo(_) => return None,
         })
     }
@@ -193,7 +193,7 @@ impl SettingsV1 {
             sla_aware: self.sla_aware,
             group_size: self.group_size,
             wait_for_batch_completion: self.wait_for_batch_completion,
-            // The default of a later setting is the behavior from before it existed.
+            // Each setting that was added later defaults to the behavior from before it existed.
             ..UpdateSettings::default()
         })
     }

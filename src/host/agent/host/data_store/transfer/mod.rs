@@ -52,7 +52,7 @@ pub(in crate::host) enum MoveError {
     Mounted(String),
 }
 
-/// The work of a task that moves data to this host, or copies that of another job.
+/// The work of a task that moves data to this host, or copies the data of another job.
 pub(in crate::host) struct Move<'a> {
     pub(in crate::host) store: &'a DataStore,
     pub(in crate::host) order: &'a Order,
@@ -206,7 +206,7 @@ impl Move<'_> {
     }
 }
 
-/// Creates the directory for the copies, which only the agent can enter, unless an earlier attempt has.
+/// Creates the directory for the copies, which only the agent can enter, unless an earlier attempt has created it.
 fn create_staging(instance: &Path, incoming: &Incoming) -> io::Result<PathBuf> {
     let staging = instance.join(incoming::directory_name(incoming));
     if !staging.exists() {

@@ -26,7 +26,7 @@ const HOLE_BYTES: usize = 4_096;
 /// A directory to copy, on another host or on this one.
 pub(super) struct SourceDirectory<'a> {
     pub(super) link: &'a DataLink,
-    /// Set if the original is on this host. The link then only tells whether the task was killed.
+    /// Set if the original is on this host. `link` is then used only to detect that the task was killed.
     pub(super) local_root: Option<Root>,
     pub(super) name: &'a str,
     pub(super) owners: &'a Owners,
