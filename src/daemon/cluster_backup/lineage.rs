@@ -87,7 +87,8 @@ mod tests {
     /// Each snapshot is given as its time in seconds, its log ID, and the time of that log's first snapshot.
     fn snapshots(all: &[(u8, &str, i64)]) -> Vec<Snapshot> {
         let snapshot = |(at, log, since): &(u8, &str, i64)| {
-            let (log, since) = ((*log).to_owned(), Timestamp(since * 1_000));
+            let log = (*log).to_owned();
+            let since = Timestamp(since * 1_000);
             let tags = format!("{CLUSTER_TAG}{}", Lineage { since, log }.tags());
             let time = format!("1970-01-01T00:00:{at:02}Z");
             let tags = Vec::from_iter(tags.split(','));

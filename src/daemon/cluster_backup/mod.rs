@@ -285,10 +285,8 @@ impl Sender {
         tables
             .apply(&Op::SetClusterBackup(Arc::new(saved.clone())))
             .map_err(io::Error::other)?;
-        let (tables, tags) = (
-            Arc::new(tables),
-            format!("{CLUSTER_TAG},{series}{}", lineage.tags()),
-        );
+        let tables = Arc::new(tables);
+        let tags = format!("{CLUSTER_TAG},{series}{}", lineage.tags());
         let write =
             |output: &mut dyn Write| Ok(rt::block_on(self.write(&manifest, &tables, output))?);
         restic.store_stream(FILE, &["--tag", &tags, "--host", &self.host], write)?;

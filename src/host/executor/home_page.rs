@@ -125,7 +125,8 @@ impl HomePage {
 
     /// Starts a probe of the task.
     pub(super) fn begin(&mut self, now: Instant) -> Result<Call, String> {
-        (self.step, self.visit) = (Step::Visit, None);
+        self.step = Step::Visit;
+        self.visit = None;
         self.status = None;
         let call = self.call(now, self.number, true);
         call.map_err(|reason| self.failure(&reason))
@@ -134,7 +135,8 @@ impl HomePage {
     fn call(&self, now: Instant, port: u16, is_visit: bool) -> Result<Call, HttpError> {
         let domain = self.domains.first().filter(|_| is_visit);
         let has_header = self.exposed.uses_proxy_protocol && port == self.number;
-        let (path, deadline) = (self.path(), now + self.timeout);
+        let path = self.path();
+        let deadline = now + self.timeout;
         Call::begin_for(
             domain.map(String::as_str),
             Method::Get,
@@ -184,7 +186,8 @@ impl HomePage {
         mask: &Mask,
     ) -> Next {
         if let Ok(response) = &result {
-            (self.closing_since, self.uses_ipv6) = (None, call.uses_ipv6());
+            self.closing_since = None;
+            self.uses_ipv6 = call.uses_ipv6();
             let next = call.follow_in_site(response, &self.domains);
             self.visit = Some(Visit {
                 status: response.status,
@@ -245,7 +248,8 @@ impl HomePage {
             Ok(response) => response,
             Err(reason) => return Next::Done(Some(self.handle_failure(now, call, &reason))),
         };
-        (self.closing_since, self.uses_ipv6) = (None, call.uses_ipv6());
+        self.closing_since = None;
+        self.uses_ipv6 = call.uses_ipv6();
         if self.exposed.check.is_some() {
             let has_failed = !super::probe::passes_check(response.status);
             return Next::Done(has_failed.then(|| self.failed_check(call, &response, mask)));

@@ -545,10 +545,8 @@ impl Connection {
         if !upstream.socket.is_eof {
             has_more |= self.relay_to_backend(&mut upstream, context);
         }
-        let (http, has_client) = (
-            self.http.as_ref(),
-            !self.client.is_eof && !self.client.is_broken,
-        );
+        let http = self.http.as_ref();
+        let has_client = !self.client.is_eof && !self.client.is_broken;
         upstream
             .wait
             .check(&upstream.backend, http, has_client, context);

@@ -176,7 +176,8 @@ mod tests {
 
     #[test]
     fn counts_cover_the_last_two_periods_that_had_requests() {
-        let (mut counts, task) = (Counts::default(), TaskId::new("t"));
+        let mut counts = Counts::default();
+        let task = TaskId::new("t");
         for (secs, responses, expected) in [
             (0, 100, (100, 100)),
             (4, 1, (101, 101)),
@@ -207,7 +208,8 @@ mod tests {
 
     #[test]
     fn new_requests_are_kept_until_they_are_delivered_even_if_their_task_is_gone() {
-        let (mut counts, task) = (Counts::default(), TaskId::new("t"));
+        let mut counts = Counts::default();
+        let task = TaskId::new("t");
         counts.add(Some(&task), Traffic::of_response(200), Instant::ZERO);
         assert!(!counts.report_new(80, |_| false));
         counts.add(Some(&task), Traffic::of_response(500), Instant::ZERO);

@@ -62,7 +62,8 @@ impl Wait {
         if self.stage == Stage::None {
             self.since = context.now;
             if http.is_some_and(Tracker::is_waiting) {
-                (self.stage, context.due.sweep) = (Stage::Begun, true);
+                self.stage = Stage::Begun;
+                context.due.sweep = true;
             }
         }
     }

@@ -129,7 +129,8 @@ impl Tracker {
     pub fn observe_request(&mut self, bytes: &[u8]) -> Result<(), Opaque> {
         if self.is_idle() {
             (self.replay, self.retries, self.request_bytes) = (Some(Vec::new()), 0, 0);
-            (self.methods, self.is_stream) = (MethodKind::Safe, false);
+            self.methods = MethodKind::Safe;
+            self.is_stream = false;
         }
         self.request_bytes = self.request_bytes.saturating_add(bytes.len());
         self.requests.observe(bytes, |bytes| {
@@ -200,7 +201,8 @@ impl Tracker {
                 return Ok(Some((length, Framing::EMPTY)));
             }
             self.answered += Traffic::of_response(code);
-            (self.status, self.is_stream) = (code, code == 101 || is_stream(head.headers));
+            self.status = code;
+            self.is_stream = code == 101 || is_stream(head.headers);
             if code == 101 {
                 return Err(Opaque);
             }

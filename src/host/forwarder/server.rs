@@ -534,7 +534,8 @@ impl Forwarder {
         if !self.due.sweep || self.now < self.next_sweep {
             return;
         }
-        (self.due.sweep, self.next_sweep) = (false, self.now + timeouts::SWEEP_INTERVAL);
+        self.due.sweep = false;
+        self.next_sweep = self.now + timeouts::SWEEP_INTERVAL;
         for index in 0..self.slots.len() {
             let slot = self.slots[index].as_ref();
             match slot.and_then(|it| it.connection.delayed_at()) {
@@ -566,7 +567,8 @@ impl Forwarder {
     fn send_counts(&mut self) {
         // No counts are lost without an agent: they are sent once the next agent has sent its routes.
         let Some(agent) = &self.agent else {
-            (self.due.latest_counts, self.due.new_counts) = (false, false);
+            self.due.latest_counts = false;
+            self.due.new_counts = false;
             return;
         };
         let send = |message| control::send(&agent.socket, &message, &[]).is_ok();
@@ -700,7 +702,8 @@ impl Forwarder {
     fn set_stops(&mut self, stops: Vec<Stop>) {
         // Other hosts first need time to learn of a new stop, and to report which of their links carry a transfer.
         if self.stops.set(stops, self.now) {
-            (self.due.sweep, self.next_sweep) = (true, self.now + timeouts::SWEEP_INTERVAL);
+            self.due.sweep = true;
+            self.next_sweep = self.now + timeouts::SWEEP_INTERVAL;
         }
     }
 

@@ -45,7 +45,8 @@ impl Stops {
         connections: impl Iterator<Item = (usize, &'a mut Connection)>,
         now: Instant,
     ) -> Review {
-        let (mut review, mut streams) = (Review::default(), Vec::new());
+        let mut review = Review::default();
+        let mut streams = Vec::new();
         let mut transferring = BTreeSet::new();
         for (index, connection) in connections {
             let Some(task) = connection.serving_task().cloned() else {

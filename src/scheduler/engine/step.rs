@@ -223,7 +223,9 @@ impl<'a> Step<'a> {
         part: impl FnOnce(&mut Self) -> Result<(), Reply>,
     ) -> Result<(), Reply> {
         let tables = self.tables.clone();
-        let (ops, outbox, changes) = (self.ops.len(), self.outbox.len(), self.changes.len());
+        let ops = self.ops.len();
+        let outbox = self.outbox.len();
+        let changes = self.changes.len();
         part(self).inspect_err(|_| {
             self.tables = tables;
             self.ops.truncate(ops);

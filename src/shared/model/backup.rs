@@ -148,7 +148,8 @@ impl BackupRecord {
             self.fault = self.fault.or(self.maintenance_fault.take());
         }
         if level < Backup::ROUND_LEVEL {
-            (self.has_sqlite, self.has_unsafe_sqlite) = (false, false);
+            self.has_sqlite = false;
+            self.has_unsafe_sqlite = false;
         }
         self
     }

@@ -47,7 +47,8 @@ pub fn is_sqlite_or_empty(file: impl Read) -> bool {
 }
 
 fn read_header(file: impl Read) -> Option<Vec<u8>> {
-    let (mut start, mut header) = (file.take(SQLITE_HEADER.len() as u64), Vec::new());
+    let mut start = file.take(SQLITE_HEADER.len() as u64);
+    let mut header = Vec::new();
     start.read_to_end(&mut header).ok()?;
     Some(header)
 }

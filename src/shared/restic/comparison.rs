@@ -22,7 +22,8 @@ impl Restic {
     ///
     /// Restic has failed.
     pub fn differences(&self, old: &Snapshot, new: &Snapshot) -> Result<Vec<String>, Error> {
-        let (mut output, mut paths) = (Vec::new(), Vec::new());
+        let mut output = Vec::new();
+        let mut paths = Vec::new();
         let arguments = [
             "diff",
             "--json",

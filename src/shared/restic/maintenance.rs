@@ -39,7 +39,8 @@ impl Restic {
         standing: impl Fn(&Snapshot) -> Standing,
         record: &mut BackupRecord,
     ) -> Result<(), Error> {
-        let (now, may_delete) = (clock::wall(), keep != Retention::default());
+        let now = clock::wall();
+        let may_delete = keep != Retention::default();
         let mut result = Ok(());
         // Later snapshots reuse damaged data, so the earlier snapshots may be the last that can be restored.
         if may_delete && !record.is_damaged() {
@@ -79,7 +80,9 @@ fn expired(
     keep: Retention,
     now: Timestamp,
 ) -> Vec<&str> {
-    let (mut own, mut usable, mut good) = (Vec::new(), Vec::new(), Vec::new());
+    let mut own = Vec::new();
+    let mut usable = Vec::new();
+    let mut good = Vec::new();
     for snapshot in all.iter().rev() {
         let standing = standing(snapshot);
         if standing == Standing::Foreign {

@@ -218,7 +218,8 @@ impl Restic {
     /// Runs a command that should end within seconds.
     fn contact(&self, arguments: &[&str]) -> Result<(), Error> {
         let running = self.start(arguments, Stdio::null(), Stdio::null())?;
-        let (pid, (done, waiting)) = (running.pid(), mpsc::sync_channel::<()>(0));
+        let pid = running.pid();
+        let (done, waiting) = mpsc::sync_channel::<()>(0);
         let timer = thread::Builder::new().spawn(move || {
             waiting.recv_timeout(CONTACT_TIMEOUT) == Err(RecvTimeoutError::Timeout)
                 && kill(pid, Signal::SIGKILL).is_ok()

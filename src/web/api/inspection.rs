@@ -109,7 +109,8 @@ impl Api {
     /// Enables the inspection of running services.
     #[must_use]
     pub fn with_inspection(mut self, call: CallAgent) -> Self {
-        let (call, permits) = (Arc::new(call), Semaphore::new(CONCURRENT_MAX));
+        let call = Arc::new(call);
+        let permits = Semaphore::new(CONCURRENT_MAX);
         self.inspector = Some(Arc::new(Inspector { call, permits }));
         self
     }
@@ -285,7 +286,8 @@ fn library_note(results: &[Inspected<'_>]) -> Option<Problem> {
     let (task, path) = results
         .iter()
         .find_map(|it| Some((it.0, it.1.replaced_library.as_ref()?)))?;
-    let (job, instance) = (task.job(), task.instance);
+    let job = task.job();
+    let instance = task.instance;
     let summary = "still runs a library or program that has been replaced";
     let host = task.host.as_deref().unwrap_or_default();
     let detail = format!(
@@ -307,10 +309,8 @@ fn ports_note(results: &[Inspected<'_>]) -> Option<Problem> {
     let (task, found) = results
         .iter()
         .find(|it| !it.1.undeclared_ports.is_empty())?;
-    let (ports, host) = (
-        &found.undeclared_ports,
-        task.host.as_deref().unwrap_or_default(),
-    );
+    let ports = &found.undeclared_ports;
+    let host = task.host.as_deref().unwrap_or_default();
     let detail = format!(
         "instance {} on {host} listens on {}, which its job does not expose, so only a firewall closes it",
         task.instance,
@@ -353,7 +353,8 @@ pub(super) fn merge(problems: &mut [Problem], notes: &mut Vec<Problem>) {
         let is_same = |it: &Problem| (&it.kind, &it.subject) == (&problem.kind, &problem.subject);
         if let Some(at) = notes.iter().position(is_same) {
             let note = notes.remove(at);
-            (problem.detail, problem.remedy) = (note.detail, note.remedy);
+            problem.detail = note.detail;
+            problem.remedy = note.remedy;
         }
     }
 }

@@ -74,10 +74,8 @@ fn due_notes(tables: &Tables) -> Vec<api::Problem> {
     let mixed = tables.mixed_applications();
     let note = |record: &Arc<JobRecord>| {
         let owners = tables.data_awaiting(record).into_iter();
-        let (job, owners) = (
-            record.key(),
-            health::cluster::list(owners.map(JobKey::name)),
-        );
+        let job = record.key();
+        let owners = health::cluster::list(owners.map(JobKey::name));
         let summary =
             format!("is due, because the data of {owners} lacks the effect of its last run");
         let detail =

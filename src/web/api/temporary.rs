@@ -120,7 +120,8 @@ impl Api {
             self.require_files(&job.task).await?;
         }
         let origin_of = |it: api::DataOrigin| {
-            let (id, time) = (it.identity.cast_unsigned(), Timestamp(it.time_ms));
+            let id = it.identity.cast_unsigned();
+            let time = Timestamp(it.time_ms);
             Some((it.name?, DataOrigin { id, time }))
         };
         let mut origins = BTreeMap::from_iter(args.origins.into_iter().filter_map(origin_of));

@@ -160,7 +160,8 @@ impl Api {
     ) -> RevertPlan {
         let version = Arc::clone(record.current());
         let mut warnings = Vec::new();
-        let (task, count) = (&version.job.task, after.desired_count(record));
+        let task = &version.job.task;
+        let count = after.desired_count(record);
         if record
             .version(version.reverts_to)
             .is_some_and(|it| !it.is_good || it.has_failed_requests)
@@ -196,7 +197,8 @@ impl Api {
             settings: version.settings.clone()?,
             metadata: Default::default(),
         };
-        let (settings, count) = (&request.settings, count as usize);
+        let settings = &request.settings;
+        let count = count as usize;
         let interrupted =
             interrupts_service(&request.config.runtime, settings, count).then_some(count);
         if !settings.overlap {

@@ -230,10 +230,8 @@ fn disposable_advice(found: &Findings, next: &RuntimeConfig) -> String {
 }
 
 fn way_to_save(task: &ScheduledTask, unkept: &Unkept) -> String {
-    let (source, instance) = (
-        plain(&unkept.path),
-        format!("{}/{}", task.job(), task.instance),
-    );
+    let source = plain(&unkept.path);
+    let instance = format!("{}/{}", task.job(), task.instance);
     // With `--task`, the command still reads this sandbox after the instance has got a new task.
     let mut copy = format!("'aurora task cp --task {} {instance}:{source} .'", task.id);
     if unkept.kind == UnkeptKind::Database {

@@ -159,7 +159,8 @@ impl Api {
         caller: &Caller,
         record: &UpdateRecord,
     ) -> Option<FailedRequests> {
-        let (view, job) = (self.scheduler.view(), &record.key().job);
+        let view = self.scheduler.view();
+        let job = &record.key().job;
         let found = view
             .failed_requests
             .get(job)

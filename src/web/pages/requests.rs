@@ -40,7 +40,8 @@ pub(super) fn graphs(axis: &TimeAxis, history: &History, now: Instant) -> Markup
 /// Returns the SVG path of a bar that spans a point's period, between two fractions of the graph's height.
 fn bar(axis: &TimeAxis, point: &Point, now: Instant, from: f64, to: f64) -> String {
     let age = now.since(point.period_start());
-    let (left, right) = (axis.x(age), axis.x(age.saturating_sub(HISTORY_RESOLUTION)));
+    let left = axis.x(age);
+    let right = axis.x(age.saturating_sub(HISTORY_RESOLUTION));
     // The current period has only just begun, but must be visible.
     let left = left.min(axis.x(HISTORY_RESOLUTION));
     format!(
@@ -63,7 +64,8 @@ fn rates(
         .map(|it| it.requests.count())
         .max()
         .unwrap_or(0);
-    let (mut paths, mut totals) = (OUTCOMES.map(|_| String::new()), [0.0; OUTCOMES.len()]);
+    let mut paths = OUTCOMES.map(|_| String::new());
+    let mut totals = [0.0; OUTCOMES.len()];
     for point in points {
         let mut bottom = 0.0;
         for (index, count) in by_outcome(&point.requests)
@@ -73,7 +75,8 @@ fn rates(
         {
             let top = bottom + count as f64 / peak as f64;
             paths[index] += &bar(axis, point, now, bottom, top);
-            (bottom, totals[index]) = (top, totals[index] + count as f64);
+            bottom = top;
+            totals[index] += count as f64;
         }
     }
     let headline = html! {

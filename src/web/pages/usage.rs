@@ -123,7 +123,8 @@ fn graph(
         let start = previous
             .replace(age)
             .filter(|it| it.saturating_sub(age) <= GAP);
-        let (from, to) = (axis.x(start.unwrap_or(age + FIRST_STEP)), axis.x(age));
+        let from = axis.x(start.unwrap_or(age + FIRST_STEP));
+        let to = axis.x(age);
         if start.is_none() {
             write!(used, "V{HEIGHT}M{from:.1} {HEIGHT}").unwrap_or_default();
         }

@@ -70,7 +70,8 @@ fn collect_view(view: &View, out: &mut BTreeMap<String, Value>) {
 
 /// Returns the metrics that the caller may read. Flags count as configuration and need an additional permission.
 async fn readable(request: &Request<Shared>) -> BTreeMap<String, Value> {
-    let (app, caller) = (request.state(), aurora_middleware::access::caller(request));
+    let app = request.state();
+    let caller = aurora_middleware::access::caller(request);
     let mut vars = collect(app);
     if app
         .config

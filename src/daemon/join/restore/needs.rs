@@ -21,7 +21,8 @@ struct Needs {
 
 impl Needs {
     fn add(&mut self, config: &TaskConfig) {
-        let (job, runtime) = (&config.job, &config.runtime);
+        let job = &config.job;
+        let runtime = &config.runtime;
         if !matches!(User::from_name(job.role()), Ok(Some(_))) {
             self.users.insert(job.role().to_owned());
         }

@@ -367,7 +367,8 @@ mod tests {
                 .unwrap()
                 .local_addr()
                 .unwrap();
-            let (port, mut listeners) = (address.port(), Listeners::default());
+            let port = address.port();
+            let mut listeners = Listeners::default();
             let mut routes = [route(port, "a")];
             routes[0].exposed.is_public = is_public;
             for _ in 0..2 {
@@ -390,7 +391,8 @@ mod tests {
     #[test]
     fn kept_port_of_another_program_is_not_taken_while_that_restarts() {
         let daemon = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (address, mut listeners) = (daemon.local_addr().unwrap(), Listeners::default());
+        let address = daemon.local_addr().unwrap();
+        let mut listeners = Listeners::default();
         keep(&mut listeners, address.port(), false);
         drop(daemon);
         keep(&mut listeners, address.port(), false);
@@ -403,7 +405,8 @@ mod tests {
             .unwrap()
             .local_addr()
             .unwrap();
-        let (port, mut listeners) = (address.port(), Listeners::default());
+        let port = address.port();
+        let mut listeners = Listeners::default();
         let leftover = hold(address, &[]).unwrap();
         keep(&mut listeners, port, false);
         assert!(!listeners.is_settled(port) && listeners.reserved().is_empty());

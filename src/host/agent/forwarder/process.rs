@@ -244,7 +244,8 @@ impl Process {
 
     /// Terminates the forwarder and waits for it to exit.
     pub(super) async fn stop(self) {
-        let (routing, tasks) = (Routing::default(), ExposedTasks::default());
+        let routing = Routing::default();
+        let tasks = ExposedTasks::default();
         if self.send(&Message::Exit, &[]).await.is_ok()
             && let Err(error) =
                 with_timeout(future::poll_fn(|it| self.poll_exit(&routing, &tasks, it))).await

@@ -69,7 +69,8 @@ pub(super) fn access(data_dir: &Path, order: &Order) -> Option<BackupAccess> {
 }
 
 fn read_result(task: &TaskDirectory) -> Option<Vec<u8>> {
-    let (file, mut bytes) = (File::open(exchange(task).join(RESULT)).ok()?, Vec::new());
+    let file = File::open(exchange(task).join(RESULT)).ok()?;
+    let mut bytes = Vec::new();
     file.take(RESULT_BYTES_MAX).read_to_end(&mut bytes).ok()?;
     Some(bytes)
 }

@@ -204,7 +204,8 @@ fn take_excess(
 /// Returns the free percentage of the disk's space or inodes, whichever is lower, or 100 if it is unknown.
 fn free_percent(directory: &Path) -> f64 {
     let disk = disk_space(directory).unwrap_or_default();
-    let (free, all) = (disk.scarcest_bytes() as f64, disk.total_bytes as f64);
+    let free = disk.scarcest_bytes() as f64;
+    let all = disk.total_bytes as f64;
     if all > 0.0 { free / all * 100.0 } else { 100.0 }
 }
 

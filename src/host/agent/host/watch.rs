@@ -291,7 +291,9 @@ impl Watch {
     async fn follow(&mut self) -> io::Result<()> {
         let mut stream = self.task.directory.connect(paths::CONTROL).await?;
         let mut may_lack_mask = self.secrets.0.is_empty();
-        let (mut is_killed, mut is_failed, mut transfers_ended) = (false, false, None);
+        let mut is_killed = false;
+        let mut is_failed = false;
+        let mut transfers_ended = None;
         loop {
             let failed = self.task.failed();
             if let Some((_, reason)) = &failed
@@ -306,7 +308,8 @@ impl Watch {
             if let Some(at) = killed_at
                 && !is_killed
             {
-                let (exposed, id) = (&self.task.shared.exposed, &self.task.id);
+                let exposed = &self.task.shared.exposed;
+                let id = &self.task.id;
                 // ORDER: the executor stops the task once it has no connections, so no new one may arrive after that.
                 exposed.withdraw(id).await;
                 transfers_ended = exposed.wait_for_transfers(id, at).await.then(clock::now);

@@ -46,7 +46,8 @@ impl Requests {
     /// Without a leader, counts pile up. Reported all at once, they would look like a burst.
     fn discard_if_old(&mut self) {
         if self.counts.is_empty() || clock::now().since(self.since) > REPORT_INTERVAL {
-            (self.counts, self.since) = (BTreeMap::new(), clock::now());
+            self.counts = BTreeMap::new();
+            self.since = clock::now();
         }
     }
 }

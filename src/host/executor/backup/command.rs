@@ -19,7 +19,8 @@ case "$1" in *[!\|]\|[!\|]*) set -o pipefail; esac; eval "$1""#;
 
 /// Returns the dump or restore command of a backup job's task.
 pub fn command_of(order: &Order) -> Option<String> {
-    let (backup, (_, name)) = (order.runtime.backup.as_ref()?, order.runtime.backed_up()?);
+    let backup = order.runtime.backup.as_ref()?;
+    let (_, name) = order.runtime.backed_up()?;
     let (function, given) = if order.runtime.kind().is_restore() {
         ("restore", &backup.restore)
     } else {

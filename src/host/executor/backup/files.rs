@@ -97,7 +97,8 @@ impl<'a> Passes<'a> {
         let allows_changes = self.subject.backup.allows_changes;
         let mut start = self.copy_databases()?;
         let mut previous = self.pass(&start, &[])?;
-        let (mut superseded, mut is_good) = (Vec::new(), false);
+        let mut superseded = Vec::new();
+        let mut is_good = false;
         // Writes through a memory map need not change a file's times, so `--force` makes restic read the content again.
         let rereads = format!("--force={}", !allows_changes);
         for retry in 0..RETRIES {
@@ -173,9 +174,10 @@ impl<'a> Passes<'a> {
     fn copy_databases(&mut self) -> Result<Start, Error> {
         remove_tree(Path::new(DATABASES))?;
         let root = Path::new(&self.subject.path);
-        let (mut survey, mut copied_bytes) = (Survey::of(root), 0);
-        let (mut exclusions, mut has_copies) =
-            (format!("{}/lost+found\n", self.subject.path), false);
+        let mut survey = Survey::of(root);
+        let mut copied_bytes = 0;
+        let mut exclusions = format!("{}/lost+found\n", self.subject.path);
+        let mut has_copies = false;
         for database in &survey.databases {
             if self.uncopied.contains(database) {
                 continue;

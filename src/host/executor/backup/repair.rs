@@ -19,7 +19,8 @@ const HOLE_BYTES: usize = 64 << 10;
 pub(super) fn run(root: &Path, makes_holes: bool) -> io::Result<Option<(u64, PathBuf)>> {
     // In a directory that belongs to an image's user, ID 65534 is the image's own `nobody`, and must stay.
     let adopts = root.metadata()?.uid() == ROLE;
-    let (mut pending, mut adopted) = (vec![root.to_owned()], None);
+    let mut pending = vec![root.to_owned()];
+    let mut adopted = None;
     while let Some(path) = pending.pop() {
         let found = path.symlink_metadata()?;
         let [uid, gid] = [found.uid(), found.gid()].map(|it| (it == UNRELATED).then_some(ROLE));
@@ -45,7 +46,8 @@ pub(super) fn run(root: &Path, makes_holes: bool) -> io::Result<Option<(u64, Pat
 
 fn make_holes(path: &Path, found: &Metadata) -> io::Result<()> {
     let file = File::options().read(true).write(true).open(path)?;
-    let (zeros, mut block) = (vec![0; HOLE_BYTES], vec![0; HOLE_BYTES]);
+    let zeros = vec![0; HOLE_BYTES];
+    let mut block = vec![0; HOLE_BYTES];
     for offset in (0..found.len()).step_by(HOLE_BYTES) {
         if file.read_at(&mut block, offset)? == HOLE_BYTES && block == zeros {
             let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;

@@ -66,7 +66,8 @@ impl<'a> Run<'a> {
     }
 
     fn complete(mut self, record: &mut BackupRecord) -> Result<(), Error> {
-        let (Subject { backup, key, .. }, began) = (self.subject, clock::wall());
+        let Subject { backup, key, .. } = self.subject;
+        let began = clock::wall();
         let mut tags = format!("{DATA_TAG},{}", self.subject.identity_tag());
         if let Some(round) = self.subject.round {
             tags += &format!(",{ROUND_TAG}={}", round.as_ms());

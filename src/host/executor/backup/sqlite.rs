@@ -125,7 +125,8 @@ impl<'a> Copier<'a> {
     ///
     /// The error is a clause that says why the database was not copied.
     pub(super) fn copy(&self, path: &Path, copy: &Path) -> io::Result<()> {
-        let (found, partial) = (path.symlink_metadata()?, self.scratch.join(PARTIAL));
+        let found = path.symlink_metadata()?;
+        let partial = self.scratch.join(PARTIAL);
         let mut result = self.attempt(path);
         for _ in 1..ATTEMPTS {
             if result
@@ -151,7 +152,8 @@ impl<'a> Copier<'a> {
 
     /// Makes one attempt to copy the database to [`PARTIAL`].
     fn attempt(&self, path: &Path) -> io::Result<()> {
-        let (mut file, log) = (open(path)?, with_ending(path, "-wal"));
+        let mut file = open(path)?;
+        let log = with_ending(path, "-wal");
         let mut partial = File::create(self.scratch.join(PARTIAL))?;
         lock_shared(&file)?;
         // The lock prevents the removal of a write-ahead log. If no log exists after the copy, no write went through a
@@ -179,7 +181,8 @@ impl<'a> Copier<'a> {
 
     /// Runs the online backup with SQLite's shell, or else with Python's module.
     fn back_up_online(&self, path: &Path) -> io::Result<()> {
-        let (mut shell, mut python) = (Command::new(self.shell), Command::new(self.python));
+        let mut shell = Command::new(self.shell);
+        let mut python = Command::new(self.python);
         shell.args(["-bail", "-readonly", "-init", "/dev/null"]);
         shell.arg(path).args(SHELL_COMMANDS);
         python.args(["-I", "-c", PYTHON_SCRIPT]).arg(path);
@@ -196,7 +199,8 @@ impl<'a> Copier<'a> {
                 return Ok(());
             }
             let errors = String::from_utf8_lossy(&output.stderr);
-            let (program, last) = (command.get_program().display(), errors.lines().last());
+            let program = command.get_program().display();
+            let last = errors.lines().last();
             return Err(io::Error::other(format!(
                 "{program} failed: {}",
                 last.unwrap_or_default()
@@ -234,7 +238,8 @@ assert sqlite3.connect('copy').execute('SELECT * FROM a').fetchall() == [(42,)]"
             );
         };
         python(WRITE);
-        let (live, copy) = (scratch.path().join("live"), scratch.path().join("copy"));
+        let live = scratch.path().join("live");
+        let copy = scratch.path().join("copy");
         let mut copier = Copier {
             scratch: scratch.path(),
             shell: "missing",

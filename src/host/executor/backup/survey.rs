@@ -27,7 +27,8 @@ pub(super) struct Survey {
 impl Survey {
     /// Skips unreadable entries, which restic reports later.
     pub(super) fn of(root: &Path) -> Self {
-        let (mut survey, mut pending) = (Self::default(), vec![root.to_owned()]);
+        let mut survey = Self::default();
+        let mut pending = vec![root.to_owned()];
         survey.began = clock::wall();
         while let Some(directory) = pending.pop() {
             for entry in fs::read_dir(directory).into_iter().flatten().flatten() {

@@ -149,7 +149,8 @@ mod tests {
     fn visit_follows_redirects_to_the_domains_of_the_site() {
         let domains = ["a.example".to_owned(), "www.a.example".to_owned()];
         let follow = |domain: Option<&str>, location| {
-            let (path, domain) = ("/a/b".to_owned(), domain.map(str::to_owned));
+            let path = "/a/b".to_owned();
+            let domain = domain.map(str::to_owned);
             let next = HttpTarget {
                 port: 80,
                 path,

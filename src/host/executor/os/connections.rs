@@ -99,7 +99,8 @@ pub fn listening_sockets() -> impl Iterator<Item = ListeningSocket> {
 
 fn query_listening(family: i32) -> Option<Vec<ListeningSocket>> {
     let mut socket = request(family, &[LISTEN_STATE], 0)?;
-    let (mut found, mut batch) = (Vec::new(), vec![0; BATCH_BYTES]);
+    let mut found = Vec::new();
+    let mut batch = vec![0; BATCH_BYTES];
     loop {
         let size = socket.read(&mut batch).ok().filter(|it| *it > 0)?;
         let mut rest = &batch[..size];

@@ -60,7 +60,8 @@ fn safe_request_of_a_dead_worker_is_repeated_once() {
 #[test]
 fn request_that_killed_its_task_reaches_no_other() {
     for is_linked in [false, true] {
-        let (mut hosts, other) = (Hosts::new(true), Server::new());
+        let mut hosts = Hosts::new(true);
+        let other = Server::new();
         let first = if is_linked {
             hosts.linked("task")
         } else {

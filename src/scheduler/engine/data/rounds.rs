@@ -110,7 +110,8 @@ pub(crate) fn follow_end(step: &mut Step<'_>, job: &JobKey, at: Timestamp) {
         }
     }
     for (cron, run) in &runs {
-        let (key, content) = (&cron.job.key, content_of(&tables, cron));
+        let key = &cron.job.key;
+        let content = content_of(&tables, cron);
         let is_first_run = runs.iter().filter(|it| it.0.job.key == *key).count() == 1;
         if is_first_run
             && cron.runs.last() == Some(run)
@@ -143,7 +144,8 @@ pub(super) fn start(
         }
     }
     for job in jobs {
-        let (by, at) = (CronTrigger::User(user.to_owned()), step.now.wall);
+        let by = CronTrigger::User(user.to_owned());
+        let at = step.now.wall;
         cron_runs::trigger_in_round(step, job, by, at);
     }
     Ok(Reply::ok())

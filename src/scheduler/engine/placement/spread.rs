@@ -76,7 +76,8 @@ impl<'a> Spread<'a> {
 ///
 /// This applies shortly after a cold start, when all running instances replace tasks that a shutdown has stopped.
 pub(super) fn waits_for_hosts(room: &Room<'_>, task: &ScheduledTask) -> bool {
-    let (tables, hosts) = (room.tables, &room.leader.hosts);
+    let tables = room.tables;
+    let hosts = &room.leader.hosts;
     // With `-offer_order`, the operator prefers packing to spreading.
     if !task.config.is_service || !room.options.offer_order.is_empty() {
         return false;

@@ -107,7 +107,8 @@ impl Engine {
         let mut kept_ports = BTreeMap::new();
         for (job, exposed) in self.committed.kept_ports() {
             if !by_port.contains_key(&exposed.port) {
-                let (role, is_public) = (job.role().to_owned(), exposed.is_public);
+                let role = job.role().to_owned();
+                let is_public = exposed.is_public;
                 kept_ports.insert(exposed.port, KeptPort { role, is_public });
             }
         }

@@ -7,7 +7,8 @@ use aurora_policy::update::Evidence;
 
 /// Describes the request counts of a version that has failed its watch.
 pub(super) fn failed(evidence: &Evidence) -> String {
-    let (new, old) = (evidence.new_tally(), evidence.old_tally());
+    let new = evidence.new_tally();
+    let old = evidence.old_tally();
     let kinds = describe_failures(&evidence.new_outcomes());
     let before = match old.requests {
         0 => "the previous version had no recent request".to_owned(),
@@ -21,7 +22,8 @@ pub(super) fn failed(evidence: &Evidence) -> String {
 
 /// Describes the request counts of a version that is not rolled back.
 pub(super) fn passed(evidence: &Evidence, is_revert: bool) -> String {
-    let (unavailable, responses) = (evidence.possible_maintenance(), evidence.new.responses);
+    let unavailable = evidence.possible_maintenance();
+    let responses = evidence.new.responses;
     if unavailable > responses / 2 {
         return format!(
             "warning: {unavailable} of {responses} requests got status 503. The site may be in maintenance, so it is \

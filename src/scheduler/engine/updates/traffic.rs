@@ -81,7 +81,8 @@ pub(crate) fn is_working_old_task(record: &UpdateRecord, task: &ScheduledTask) -
 
 impl UpdatedJob<'_> {
     fn reports(&self) -> Reports<'_> {
-        let (update, mut found) = (self.record.update(), Reports::default());
+        let update = self.record.update();
+        let mut found = Reports::default();
         let is_old =
             |task: &ScheduledTask| update.initial.iter().any(|it| it.config == task.config);
         found.evidence.old_visit = self.latest_visit(is_old);

@@ -155,7 +155,8 @@ pub(crate) fn follow_data_removal(step: &mut Step<'_>, pin: &DataPin, name: &str
 /// existing data.
 pub(crate) fn mark_data_users(step: &mut Step<'_>, owner: &JobKey, name: &String) {
     for record in Vec::from_iter(step.tables.stored_records().cloned()) {
-        let (job, current) = (record.key(), record.current());
+        let job = record.key();
+        let current = record.current();
         let mut directories = current
             .job
             .task

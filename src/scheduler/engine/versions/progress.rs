@@ -79,7 +79,8 @@ pub(super) fn follow_confirmation(step: &mut Step<'_>, command: &DeployCommand) 
 /// Whether a deploy continues the earlier deploy that made `change`.
 fn is_continued(step: &Step<'_>, command: &DeployCommand, change: &DeployedChange) -> bool {
     let tables = &step.tables;
-    let (mut is_recent, mut has_rest) = (false, change.missing_job.is_some());
+    let mut is_recent = false;
+    let mut has_rest = change.missing_job.is_some();
     for record in tables.application_of(&command.job) {
         let own = record.last_change().filter(|it| it.deploy == change.deploy);
         is_recent |=

@@ -35,7 +35,8 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
         .failure
         .as_ref()
         .and_then(|it| deploy.common_obstacle(&tables, it));
-    let (mut reply, mut results) = (Reply::ok(), Vec::new());
+    let mut reply = Reply::ok();
+    let mut results = Vec::new();
     // A job releases a domain only after the former owner has claimed it again, so roll back the former owners first.
     let mut order = Vec::from_iter(deploy.changes.values());
     order.sort_by_cached_key(|it| deploy.former_domain_owners(it).next().is_some());
@@ -83,7 +84,8 @@ fn has_domains_again(tables: &Tables, job: &JobKey) -> bool {
     let Some(record) = tables.stored_record(job) else {
         return false;
     };
-    let (current, earlier) = (record.current(), record.earlier_version());
+    let current = record.current();
+    let earlier = record.earlier_version();
     current.outcome.is_good()
         && !tables.active_instances(job).is_empty()
         && earlier.is_some_and(|it| {
@@ -239,7 +241,8 @@ impl<'a> Deploy<'a> {
         obstacle: Option<&str>,
         reply: &mut Reply,
     ) -> Result<UndoneJob, Reply> {
-        let (record, job) = (changed.record, changed.record.key());
+        let record = changed.record;
+        let job = changed.record.key();
         if !self.command.jobs.contains(job) {
             return Ok(left(job, "it is not in the file"));
         }
@@ -269,7 +272,8 @@ impl<'a> Deploy<'a> {
         failure: &DeployFailure,
         obstacle: Option<&str>,
     ) -> UndoneJob {
-        let (record, job) = (changed.record, changed.record.key());
+        let record = changed.record;
+        let job = changed.record.key();
         let Some(earlier) = &changed.change.earlier else {
             return left(job, "they were deployed below feature level 8");
         };
@@ -377,7 +381,8 @@ impl<'a> Deploy<'a> {
             return Err(Reply::invalid(reason));
         }
         step.attempt(|step| {
-            let (before, first) = (step.tables.clone(), step.ops.len());
+            let before = step.tables.clone();
+            let first = step.ops.len();
             action(step)?;
             commands::check_ops(step, &before, first, &self.command.jobs)
         })?;

@@ -17,10 +17,8 @@ impl Forecast {
             return false;
         }
         let demand = Demand::new(config, self.options.executor_overhead);
-        let (limits, builds) = (
-            self.lasting_limits(config),
-            Builds::of(&self.tables, config),
-        );
+        let limits = self.lasting_limits(config);
+        let builds = Builds::of(&self.tables, config);
         for host in self.hosts.values().take(HOSTS_MAX) {
             let is_open = host.connected
                 && host.mode == MaintenanceMode::None

@@ -36,7 +36,8 @@ pub fn public_changes(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
     for domain in new.domains.difference(&old.domains) {
         lines.push(format!("the job becomes public at https://{domain}"));
     }
-    let (old_ports, new_ports) = (public_ports(old), public_ports(new));
+    let old_ports = public_ports(old);
+    let new_ports = public_ports(new);
     for port in old_ports.difference(&new_ports) {
         lines.push(format!("port {port} is no longer public"));
     }

@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn either_version_can_prevent_overlap() {
-        let (mut old, fixed) = (exposed(None), exposed(Some(8000)));
+        let mut old = exposed(None);
+        let fixed = exposed(Some(8000));
         assert_eq!(overlap_conflict(&old, &old), None);
         assert_eq!(
             overlap_conflict(&old, &fixed),

@@ -135,7 +135,8 @@ impl Bundles {
 /// Whether a task on an agent that the dialer may act as uses the bundle.
 fn is_needed(tables: &Tables, proven: Option<&str>, id: &BundleId) -> bool {
     let uses_bundle = |task: &ScheduledTask| {
-        let (role, mut files) = (task.config.job.role(), task.config.runtime.bundles());
+        let role = task.config.job.role();
+        let mut files = task.config.runtime.bundles();
         files.any(|it| BundleId::new(role, &it.digest).as_ref() == Some(id))
     };
     let has_task = |agent: &AgentId| {

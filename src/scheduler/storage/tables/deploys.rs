@@ -85,7 +85,8 @@ impl Tables {
             let Some(start) = starts.min() else {
                 continue;
             };
-            let (mut ahead, mut behind) = (Vec::new(), Vec::new());
+            let mut ahead = Vec::new();
+            let mut behind = Vec::new();
             for record in records {
                 let is_new_service = record.current().kind() == JobKind::Service
                     && !record.versions().iter().any(|it| it.is_good);

@@ -333,7 +333,8 @@ fn low_disks(facts: &Facts<'_>, subject: &Subject, disks: &[DiskSpace]) -> Vec<F
 }
 
 fn low_disk(facts: &Facts<'_>, subject: &Subject, disk: &DiskSpace) -> Option<Finding> {
-    let (low, free) = (disk.low_bytes(), disk.scarcest_bytes());
+    let low = disk.low_bytes();
+    let free = disk.scarcest_bytes();
     let is_open = facts.is_open(ProblemKind::LowDisk, subject.clone());
     if free >= if is_open { low + low / 5 } else { low } {
         return None;
@@ -357,7 +358,8 @@ fn largest_task(facts: &Facts<'_>, disk: &DiskSpace) -> Option<String> {
     let job = facts
         .tables
         .owning_job(facts.tables.task(&files.task)?.job());
-    let (size, count) = (format::bytes(files.bytes), files.count);
+    let size = format::bytes(files.bytes);
+    let count = files.count;
     Some(format!("; a task of {job} has {size} in {count} files"))
 }
 

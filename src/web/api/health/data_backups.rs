@@ -117,7 +117,9 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 fn finding(facts: &Facts<'_>, cron: &CronJob, pin: &DataPin, name: &str) -> Option<Finding> {
-    let (key, owner, record) = (&cron.job.key, &pin.job, record_of(pin, name));
+    let key = &cron.job.key;
+    let owner = &pin.job;
+    let record = record_of(pin, name);
     let is_overdue = is_overdue(facts, cron, &record) == Some(true);
     let mut summary = format!(
         "the backup of '{name}' of {}/{} on {}",
@@ -172,7 +174,8 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
             .keys()
             .filter(|it| needs_backup(tables, pin, it))
         {
-            let (owner, mut what) = (&pin.job, "has no backup");
+            let owner = &pin.job;
+            let mut what = "has no backup";
             let (subject, remedy) = match jobs.get(pin, name) {
                 Some(_) if tables.is_rehearsal() => continue,
                 Some(key) if tables.cron_job(key).is_none() => {

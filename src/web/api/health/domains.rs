@@ -166,7 +166,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
     for record in facts.tables.stored_records() {
         if let Some(fault) = fault(facts.now, facts.tables, facts.view, facts.usage, record) {
-            let (job, is_critical) = (record.key(), fault.severity == Severity::Critical);
+            let job = record.key();
+            let is_critical = fault.severity == Severity::Critical;
             let finding = Finding::of_job(
                 ProblemKind::Domain,
                 job,

@@ -155,7 +155,8 @@ pub(super) fn causes(
 
 /// Finds a service with several instances that the loss of one host would take down.
 fn not_spread(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCause> {
-    let (tables, job) = (states.tables, record.key());
+    let tables = states.tables;
+    let job = record.key();
     if states.view.agents.connected() < 2 || record.current().kind() != JobKind::Service {
         return None;
     }
@@ -289,7 +290,8 @@ fn task_failure(states: &JobStates<'_>, task: &ScheduledTask) -> Option<JobCause
         // A lost task is the fault of its host.
         .filter(|it| it.status != ScheduleStatus::Lost && it.config == task.config);
     let last = failures.next()?;
-    let (ran, end) = (last.run_time(), last.events.last()?);
+    let ran = last.run_time();
+    let end = last.events.last()?;
     let is_running = task.status == ScheduleStatus::Running;
     if is_running && age(states, task) >= stable_uptime(ran.unwrap_or_default()) {
         return None;

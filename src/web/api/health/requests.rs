@@ -92,17 +92,16 @@ pub(super) fn finding(
     record: &JobRecord,
     health: &JobHealth,
 ) -> Option<Finding> {
-    let (cause, job) = (health.cause(CauseKind::RequestsFailing)?, record.key());
+    let cause = health.cause(CauseKind::RequestsFailing)?;
+    let job = record.key();
     // A service that crashes or is down is reported by a more specific problem.
     if health.condition != JobCondition::Failing
         && !states.is_open(ProblemKind::RequestsFailing, job)
     {
         return None;
     }
-    let (failing, key) = (
-        failing(states, record)?,
-        format!("{}/{job}", facts.leader.cluster),
-    );
+    let failing = failing(states, record)?;
+    let key = format!("{}/{job}", facts.leader.cluster);
     let is_new = began_with_deploy(record, &failing);
     let mixed = facts.tables.mixed_applications();
     let next = if mixed.iter().any(|it| it.behind.contains(&job)) {
@@ -119,11 +118,9 @@ pub(super) fn finding(
     } else {
         format!("Check what it depends on. If it is stuck, run 'aurora restart {key}'.")
     };
-    let (summary, remedy) = (
-        format!("{job} {}", cause.summary),
-        format!(
-            "Read 'aurora status {key}', which lists the requests, and 'aurora logs {key}'. {next}"
-        ),
+    let summary = format!("{job} {}", cause.summary);
+    let remedy = format!(
+        "Read 'aurora status {key}', which lists the requests, and 'aurora logs {key}'. {next}"
     );
     Some(
         Finding::of_job(ProblemKind::RequestsFailing, job, &summary, remedy)

@@ -69,7 +69,8 @@ impl Entry {
             .eased_at
             .is_none_or(|at| now.since(at) >= timeouts::ESCALATION_HOLD)
         {
-            (self.alert.sent_to_cluster, self.alert.sent_to_job) = (None, None);
+            self.alert.sent_to_cluster = None;
+            self.alert.sent_to_job = None;
         }
     }
 

@@ -141,7 +141,8 @@ fn add_requests(record: &JobRecord, usage: &Usage, labels: &Labels<'_>, out: &mu
                 .get(&exposed.port)
                 .copied()
         });
-        let (total, port) = (total.unwrap_or_default(), exposed.port.to_string());
+        let total = total.unwrap_or_default();
+        let port = exposed.port.to_string();
         let labels = [labels, &[("port", &port)]].concat();
         let requests = Requests::of(&total);
         let responses = ["2xx", "3xx", "4xx", "5xx"]

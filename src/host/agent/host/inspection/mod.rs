@@ -89,7 +89,8 @@ fn inspect_task(
     let directory = shared.with(task, |it| it.directory.clone())?;
     let order = directory.read_order().ok()??;
     // An update of the host does not change the libraries of an image.
-    let (mut replaced_library, mut missing_path) = (None, None);
+    let mut replaced_library = None;
+    let mut missing_path = None;
     if scope.has_libraries() && !order.container.has_image() {
         let work_dir = &shared.config.work_dir;
         replaced_library = libraries::find(pids, work_dir);

@@ -343,7 +343,8 @@ fn has_same_content(directories: [&OwnedFd; 2], name: &OsStr) -> io::Result<bool
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let [own, original] =
         directories.map(|it| openat(it, name, flags, Mode::empty()).map(File::from));
-    let (own, original) = (own?, original?);
+    let own = own?;
+    let original = original?;
     loop {
         let mut chunks = [Vec::new(), Vec::new()];
         (&own).take(CHUNK_BYTES).read_to_end(&mut chunks[0])?;
@@ -495,7 +496,8 @@ mod tests {
             "sandbox/var/pg/PG_VERSION",
             "sandbox/var/pg/base/1/PG_VERSION",
         ]);
-        let (kind, path) = (UnkeptKind::ServerDatabase, "var/pg".to_owned());
+        let kind = UnkeptKind::ServerDatabase;
+        let path = "var/pg".to_owned();
         assert_eq!(
             Vec::from_iter(find(task.path(), &Order::default(), None, Instant::NEVER).all),
             [Unkept { kind, path }]

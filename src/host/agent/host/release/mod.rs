@@ -169,7 +169,8 @@ fn prepare(
     task: &TaskDirectory,
     data: &DataDirectory,
 ) -> io::Result<()> {
-    let (runtime, user) = (&order.runtime, &order.identity);
+    let runtime = &order.runtime;
+    let user = &order.identity;
     let has_task_files =
         runtime.files.iter().any(|it| it.is_rendered) || !runtime.secret_files.is_empty();
     if has_task_files && SandboxLayout::of(order).fixed_sandbox().is_none() {

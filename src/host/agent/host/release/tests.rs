@@ -141,7 +141,8 @@ impl Site {
     }
 
     fn read(&self) -> Tree {
-        let (mut tree, mut pending) = (Tree::new(), vec![PathBuf::new()]);
+        let mut tree = Tree::new();
+        let mut pending = vec![PathBuf::new()];
         while let Some(directory) = pending.pop() {
             for entry in fs::read_dir(self.path(&directory))
                 .unwrap()
@@ -193,7 +194,9 @@ fn model(
     new: &Tree,
     created: &mut BTreeSet<PathBuf>,
 ) -> (Tree, BTreeSet<PathBuf>) {
-    let (mut disk, mut old, mut conflicts) = (disk.clone(), old.clone(), BTreeSet::new());
+    let mut disk = disk.clone();
+    let mut old = old.clone();
+    let mut conflicts = BTreeSet::new();
     let is_directory = |node: &Node| *node == Node::Directory;
     for (path, node) in old.clone().iter().rev() {
         if new
@@ -456,7 +459,8 @@ fn directory_of_the_build_is_only_a_mount_point_unless_it_would_hide_files() {
 fn directory_with_files_needs_a_record() {
     let site = Site::new();
     site.apply(&[("code", "1")]);
-    let (record, files) = (site.path("..").join(FILE), tree(&[("code", "2")]));
+    let record = site.path("..").join(FILE);
+    let files = tree(&[("code", "2")]);
     fs::write(&record, "damaged").unwrap();
     assert!(site.try_apply(&files, release(&files), usize::MAX).is_err());
     fs::remove_file(&record).unwrap();

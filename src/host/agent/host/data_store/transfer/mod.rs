@@ -89,7 +89,9 @@ impl Move<'_> {
     }
 
     fn receive(&self, instance: &Path) -> Result<String, MoveError> {
-        let (store, order, link) = (self.store, self.order, self.link);
+        let store = self.store;
+        let order = self.order;
+        let link = self.link;
         let incoming = order.runtime.incoming().expect("the task moves data");
         let describe = DataQuery::Describe(order.identity.user.clone());
         let original: Original = link.call(&describe)?;
@@ -142,7 +144,8 @@ impl Move<'_> {
 
     /// Installs copies of another job's directories. They get new identities, and the originals stay.
     fn copy_sibling(&self, source: &SiblingInstance, instance: &Path) -> Result<String, MoveError> {
-        let (store, order) = (self.store, self.order);
+        let store = self.store;
+        let order = self.order;
         let incoming = order.runtime.incoming().expect("the task installs");
         let job = [&*order.role, &order.environment, &source.job];
         let original = instance_path(&store.root, job, source.instance);
