@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 /// The origin of a key file.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Provided {
+pub(super) enum KeyOrigin {
     Existing,
     Generated,
     /// The key file is a symlink to this key, which the package generated.
@@ -19,7 +19,7 @@ pub(super) enum Provided {
 
 /// Changes the owner of the packaged scheduler's log directory to the owner of `state`, unless the directory is in use.
 /// The top directory of a new disk belongs to root.
-pub(super) fn give_to_scheduler(log: &Path, state: &Path) -> io::Result<()> {
+pub(super) fn chown_to_scheduler(log: &Path, state: &Path) -> io::Result<()> {
     if !Uid::effective().is_root() || !log.parent().is_some_and(Path::exists) {
         return Ok(());
     }
@@ -62,7 +62,7 @@ pub(super) fn prepare_directory(log: &Path, is_packaged: bool) -> io::Result<()>
 /// Symlinks each key that `log` lacks to the same key in `state`, so that the keys from a join or a restore replace the
 /// keys that the package generated.
 pub(super) fn link_all(log: &Path, state: &Path) -> io::Result<()> {
-    give_to_scheduler(log, state)?;
+    chown_to_scheduler(log, state)?;
     if !log.exists() {
         return Ok(());
     }
@@ -94,14 +94,14 @@ pub(super) fn provide(
     key: &Path,
     kind: KeyKind,
     state: Option<&Path>,
-) -> Result<Provided, String> {
+) -> Result<KeyOrigin, String> {
     if key.exists() {
-        return Ok(Provided::Existing);
+        return Ok(KeyOrigin::Existing);
     }
     if let Some(state) = state {
         let linked = link(key, state).map_err(|error| format!("{}: {error}", key.display()))?;
         if let Some(packaged) = linked {
-            return Ok(Provided::Linked(packaged));
+            return Ok(KeyOrigin::Linked(packaged));
         }
     }
     let owner = fs::metadata(log).map_err(|error| format!("{}: {error}", log.display()))?;
@@ -109,5 +109,5 @@ pub(super) fn provide(
         .is_root()
         .then(|| (owner.uid(), owner.gid()));
     keys::generate_for(key, kind, owner).map_err(|error| error.to_string())?;
-    Ok(Provided::Generated)
+    Ok(KeyOrigin::Generated)
 }

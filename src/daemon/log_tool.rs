@@ -1,6 +1,6 @@
 //! `aurora-log`: the log administration tool, plus key generation for a newly initialized host.
 
-use super::log_keys::{self, Provided};
+use super::log_keys::{self, KeyOrigin};
 use super::service_unit::STATE_DIRECTORY;
 use super::{configuration, exit, logging};
 use aurora_net::keys::{self, KeyKind};
@@ -29,14 +29,14 @@ pub(crate) fn agent_key_beside(log: &Path) -> PathBuf {
 
 /// The paths of the scheduler that the system package has installed on this host.
 #[derive(Clone, Copy)]
-struct Packaged<'a> {
+struct PackagedScheduler<'a> {
     /// The scheduler's `-native_log_file_path`.
     log: &'a Path,
     /// The directory with the keys that the package has generated.
     state: &'a Path,
 }
 
-impl Packaged<'_> {
+impl PackagedScheduler<'_> {
     fn uses(self, log: &Path) -> bool {
         let resolve = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
         resolve(log) == resolve(self.log)
@@ -56,7 +56,7 @@ pub(crate) fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) ->
     if matches!(tool::intent(args), Intent::Initialize(_))
         && let Some(configured) = configuration::scheduler_log()
     {
-        let packaged = Packaged {
+        let packaged = PackagedScheduler {
             log: &configured,
             state: Path::new(STATE_DIRECTORY),
         };
@@ -67,7 +67,7 @@ pub(crate) fn main(args: &[String], out: &mut dyn Write, err: &mut dyn Write) ->
 
 /// Runs `initialize` on a host with a packaged scheduler.
 fn initialize_for(
-    packaged: Packaged<'_>,
+    packaged: PackagedScheduler<'_>,
     args: &[String],
     out: &mut dyn Write,
     err: &mut dyn Write,
@@ -80,7 +80,7 @@ fn initialize_for(
     });
     if packaged.uses(&path) {
         // Ignore the error: `run` below reports a directory that it cannot use.
-        drop(log_keys::give_to_scheduler(&path, packaged.state));
+        drop(log_keys::chown_to_scheduler(&path, packaged.state));
     }
     let status = run(&args, Some(packaged), out, err);
     if status == exit::OK && !packaged.uses(&path) {
@@ -99,7 +99,7 @@ fn initialize_for(
 /// Runs the tool and returns its exit status. A successful `initialize` also provides missing keys.
 fn run(
     args: &[String],
-    packaged: Option<Packaged<'_>>,
+    packaged: Option<PackagedScheduler<'_>>,
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> u8 {
@@ -148,9 +148,9 @@ fn provide_keys(log: &Path, state: Option<&Path>, out: &mut dyn Write) -> Result
         let provided = log_keys::provide(log, &key, kind, state)
             .map_err(|reason| format!("failed to generate the {kind}: {reason}"))?;
         let written = match provided {
-            Provided::Existing => Ok(()),
-            Provided::Generated => writeln!(out, "Generated {}, {purpose}.", key.display()),
-            Provided::Linked(target) => {
+            KeyOrigin::Existing => Ok(()),
+            KeyOrigin::Generated => writeln!(out, "Generated {}, {purpose}.", key.display()),
+            KeyOrigin::Linked(target) => {
                 writeln!(out, "Linked {} to {}.", key.display(), target.display())
             }
         };
@@ -190,7 +190,7 @@ mod tests {
             let mut args = vec!["initialize".to_owned()];
             args.extend(given.map(|it| format!("--path={}/", it.display())));
             let mut err = Vec::new();
-            let packaged = Packaged {
+            let packaged = PackagedScheduler {
                 log: configured,
                 state: directory.path(),
             };
@@ -213,7 +213,7 @@ mod tests {
         initialize(&path("state/unused")).unwrap();
         initialize(&path("existing/earlier")).unwrap();
         let has_package_keys = |configured: &str, given: &str| {
-            let packaged = Packaged {
+            let packaged = PackagedScheduler {
                 log: &path(configured),
                 state: &path("state"),
             };

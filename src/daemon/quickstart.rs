@@ -25,7 +25,7 @@ pub(super) const MARKER: &str = ".aurora-quickstart";
 pub(super) const DIRECTORY_VARIABLE: &str = "AURORA_QUICKSTART_DIR";
 
 /// The limitations of every quickstart cluster. The agent adds the limitations of its host.
-const LIMITS: [&str; 2] = [
+const LIMITATIONS: [&str; 2] = [
     "Every user and task of this host can deploy jobs, with your rights.",
     "Other machines may reach a task that listens on all addresses.",
 ];
@@ -416,7 +416,7 @@ impl Session<'_> {
             self.plan.http_port
         )?;
         writeln!(out, "  files    {}\n", self.plan.dir.display())?;
-        self.write_limits(out)?;
+        self.write_limitations(out)?;
         let path = std::env::var("PATH").unwrap_or_default();
         // Directories before /usr/bin, as from nvm or pyenv, override system programs, but isolation may hide them.
         let first = path
@@ -450,10 +450,10 @@ impl Session<'_> {
     }
 
     /// Prints the limitations of the cluster. Plans and `aurora doctor` do not repeat them.
-    fn write_limits(&self, out: &mut dyn Write) -> Result<(), Failure> {
+    fn write_limitations(&self, out: &mut dyn Write) -> Result<(), Failure> {
         let of_host = fs::read_to_string(self.path(QUICKSTART_LIMITS))?;
         writeln!(out, "This is a trial, not an installation:\n")?;
-        for limit in LIMITS.into_iter().chain(of_host.lines()) {
+        for limit in LIMITATIONS.into_iter().chain(of_host.lines()) {
             writeln!(out, "  {limit}")?;
         }
         writeln!(out)?;

@@ -22,7 +22,7 @@ const WRITABLE: [(&str, &str); 4] = [
 ];
 
 /// The directories that `ProtectSystem=full` makes read-only.
-const READ_ONLY: [&str; 3] = ["/boot", "/etc", "/usr"];
+const READ_ONLY_DIRECTORIES: [&str; 3] = ["/boot", "/etc", "/usr"];
 
 /// The directories that a unit replaces with empty ones, each with the property that does so.
 const HIDDEN: [(&str, &str); 5] = [
@@ -158,7 +158,9 @@ impl Unit {
         if let Err(error @ Errno::EACCES) = access(existing, AccessFlags::W_OK) {
             return Some(explain(path, &error.into()));
         }
-        let is_system = READ_ONLY.iter().any(|it| contains(Path::new(it)));
+        let is_system = READ_ONLY_DIRECTORIES
+            .iter()
+            .any(|it| contains(Path::new(it)));
         let is_protected =
             is_set("ProtectSystem", "strict") || is_set("ProtectSystem", "full") && is_system;
         let listed = WRITABLE.into_iter().flat_map(|(property, base)| {

@@ -52,7 +52,7 @@ pub fn report(task: TaskId, sequence: u64, state: TaskState, at: Timestamp) -> T
         has_port_conflict: false,
         generations: Default::default(),
         backups: Default::default(),
-        visit: None,
+        probe_result: None,
     }
 }
 

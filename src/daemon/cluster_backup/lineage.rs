@@ -8,8 +8,8 @@ use aurora_base::format;
 use aurora_restic::{CLUSTER_TAG, Snapshot};
 use std::collections::BTreeMap;
 
-const LOG: &str = "log";
-const SINCE: &str = "since";
+const LOG_TAG: &str = "log";
+const SINCE_TAG: &str = "since";
 
 /// Identifies the cluster that wrote a snapshot. All snapshots from before feature level 8 have the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,10 +20,10 @@ pub(crate) struct Lineage {
 
 impl Lineage {
     fn of(snapshot: &Snapshot) -> Self {
-        let since = snapshot.value(SINCE).and_then(|it| it.parse().ok());
+        let since = snapshot.value(SINCE_TAG).and_then(|it| it.parse().ok());
         Self {
             since: Timestamp(since.unwrap_or(0)),
-            log: snapshot.value(LOG).unwrap_or_default().to_owned(),
+            log: snapshot.value(LOG_TAG).unwrap_or_default().to_owned(),
         }
     }
 
@@ -40,7 +40,7 @@ impl Lineage {
         if self.log.is_empty() {
             return String::new();
         }
-        format!(",{LOG}={},{SINCE}={}", self.log, self.since.as_ms())
+        format!(",{LOG_TAG}={},{SINCE_TAG}={}", self.log, self.since.as_ms())
     }
 
     /// Whether a snapshot was written by this cluster, or by an earlier cluster that this one replaced.
@@ -50,7 +50,7 @@ impl Lineage {
 }
 
 /// Returns the last snapshot of each cluster, except clusters that stopped before the newest cluster started.
-pub(crate) fn rivals(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
+pub(crate) fn concurrent_writers(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
     let of_clusters = snapshots.iter().filter(|it| it.has_tag(CLUSTER_TAG));
     let last_of_each = BTreeMap::from_iter(of_clusters.map(|it| (Lineage::of(it), it)));
     let Some((newest, _)) = last_of_each.last_key_value() else {
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn cluster_that_wrote_after_its_successor_began_is_a_rival() {
+    fn cluster_that_wrote_after_its_successor_began_is_a_concurrent_writer() {
         for (all, expected) in [
             (&[(1, "", 0), (2, "", 0)][..], "2"),
             (&[(1, "", 0), (2, "a", 2), (3, "b", 3), (4, "b", 3)], "4"),
@@ -108,13 +108,13 @@ mod tests {
             (&[(2, "b", 2), (9, "a", 1)], "9 2"),
         ] {
             let all = snapshots(all);
-            let found = Vec::from_iter(rivals(&all).iter().map(|it| it.id.as_str()));
+            let found = Vec::from_iter(concurrent_writers(&all).iter().map(|it| it.id.as_str()));
             assert_eq!(found.join(" "), expected);
         }
     }
 
     #[test]
-    fn lineage_includes_its_past_but_no_rival() {
+    fn lineage_includes_predecessors_but_no_concurrent_writer() {
         let all = snapshots(&[(1, "a", 1), (2, "b", 2), (3, "a", 1)]);
         let included =
             |at: usize| Vec::from_iter(all.iter().map(|it| Lineage::of(&all[at]).includes(it)));

@@ -66,7 +66,7 @@ impl Manifest {
         let mut manifest = Self {
             replica_key,
             agent_key,
-            packages: super::packages::chosen(),
+            packages: super::packages::manually_installed(),
             ..Self::default()
         };
         manifest.add_flags(SCHEDULER, flags);

@@ -16,7 +16,7 @@ use aurora_model::{Backup, BackupFault, Retention};
 use aurora_net::keys::SecretKey;
 use aurora_net::rt;
 use aurora_replog::LogHandle;
-use aurora_restic::{CLUSTER_TAG, DATA_TAG, Error, Repository, Restic, Snapshot, Standing};
+use aurora_restic::{CLUSTER_TAG, DATA_TAG, Error, Repository, Restic, RetentionClass, Snapshot};
 use aurora_scheduler::{Backups, Handle};
 use aurora_storage::secrets::{SecretCipher, StoredSecret};
 use aurora_storage::{ClusterBackup, Op, ReplyCode, Tables};
@@ -291,14 +291,14 @@ impl Sender {
             |output: &mut dyn Write| Ok(rt::block_on(self.write(&manifest, &tables, output))?);
         restic.store_stream(FILE, &["--tag", &tags, "--host", &self.host], write)?;
         *state = saved;
-        let standing = |it: &Snapshot| {
+        let retention_class = |it: &Snapshot| {
             if it.has_tag(&series) && lineage.includes(it) {
-                Standing::Good
+                RetentionClass::Good
             } else {
-                Standing::Foreign
+                RetentionClass::Foreign
             }
         };
-        maintain(&restic, standing, state, tables.level());
+        maintain(&restic, retention_class, state, tables.level());
         Ok(())
     }
 
@@ -325,11 +325,11 @@ impl Sender {
 /// The backup has already been saved, so a failure of the maintenance does not cause new settings to be rejected.
 fn maintain(
     restic: &Restic,
-    standing: impl Fn(&Snapshot) -> Standing,
+    retention_class: impl Fn(&Snapshot) -> RetentionClass,
     state: &mut ClusterBackup,
     level: u32,
 ) {
-    if let Err(error) = restic.maintain(Retention::USUAL, standing, &mut state.record) {
+    if let Err(error) = restic.maintain(Retention::USUAL, retention_class, &mut state.record) {
         let message = explain(&error);
         log::warn!("the maintenance of the cluster's repository failed: {message}");
         state.record = state.record.for_level(level);

@@ -4,15 +4,18 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
-const FORMAT: &str = "--showformat=${db:Status-Status} ${Package} ${Priority} ${Section}\n";
+const DPKG_QUERY_FORMAT: &str =
+    "--showformat=${db:Status-Status} ${Package} ${Priority} ${Section}\n";
 /// `apt-mark` reads the same file, but first builds apt's cache, which takes seconds without root.
 const EXTENDED_STATES: &str = "/var/lib/apt/extended_states";
 /// The priorities and sections of the packages that are part of the base system.
-const OF_SYSTEM: [&str; 5] = ["required", "important", "standard", "kernel", "libs"];
+const BASE_SYSTEM_CLASSES: [&str; 5] = ["required", "important", "standard", "kernel", "libs"];
 
 /// The output is empty on a host without dpkg.
 fn query() -> String {
-    let output = Command::new("dpkg-query").args(["--show", FORMAT]).output();
+    let output = Command::new("dpkg-query")
+        .args(["--show", DPKG_QUERY_FORMAT])
+        .output();
     String::from_utf8_lossy(&output.map(|it| it.stdout).unwrap_or_default()).into_owned()
 }
 
@@ -29,8 +32,8 @@ fn installed_in(listing: &str, omitted: &[&str]) -> BTreeSet<String> {
     names
 }
 
-fn chosen_in(listing: &str, extended_states: &str) -> BTreeSet<String> {
-    let mut names = installed_in(listing, &OF_SYSTEM);
+fn manually_installed_in(listing: &str, extended_states: &str) -> BTreeSet<String> {
+    let mut names = installed_in(listing, &BASE_SYSTEM_CLASSES);
     for paragraph in extended_states.split("\n\n") {
         let field = |name| paragraph.lines().find_map(|it| it.strip_prefix(name));
         if let (Some(name), Some("1")) = (field("Package: "), field("Auto-Installed: ")) {
@@ -46,8 +49,8 @@ pub(crate) fn installed() -> BTreeSet<String> {
 }
 
 /// Returns the packages that were installed manually. Blocks.
-pub(super) fn chosen() -> BTreeSet<String> {
-    chosen_in(
+pub(super) fn manually_installed() -> BTreeSet<String> {
+    manually_installed_in(
         &query(),
         &fs::read_to_string(EXTENDED_STATES).unwrap_or_default(),
     )
@@ -58,13 +61,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dependencies_and_the_base_system_are_not_chosen() {
+    fn manual_packages_exclude_dependencies_and_the_base_system() {
         let listing = "installed bash required shells\ninstalled gunicorn optional httpd\n\
                        config-files nginx optional httpd\ninstalled python3 optional python\n\
                        installed sqlite3  \n";
         let states = "Package: python3\nAuto-Installed: 1\n\nPackage: sqlite3\nAuto-Installed: 0\n";
         assert_eq!(
-            Vec::from_iter(chosen_in(listing, states)),
+            Vec::from_iter(manually_installed_in(listing, states)),
             ["gunicorn", "sqlite3"]
         );
     }

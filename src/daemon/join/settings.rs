@@ -70,7 +70,7 @@ pub(crate) fn shared(flags: &Values) -> Vec<(String, String)> {
 }
 
 /// Returns the flag that the leader has omitted because it admits all public networks.
-fn omitted_default(leader: &[(String, String)]) -> Option<(String, String)> {
+fn omitted_public_networks(leader: &[(String, String)]) -> Option<(String, String)> {
     let is_omitted = leader.iter().all(|it| it.0 != PUBLIC_NETWORKS);
     is_omitted.then(|| (PUBLIC_NETWORKS.to_owned(), "all".to_owned()))
 }
@@ -137,7 +137,7 @@ pub(super) fn inherit(
             missing.join(" ")
         ));
     }
-    inherited.flags.extend(omitted_default(leader));
+    inherited.flags.extend(omitted_public_networks(leader));
     for (name, restrictive, marker) in ACCESS {
         // Both default to the permissive value, so the leader sends only the restrictive one.
         let is_restricted = leader.iter().any(|it| it.0 == *name);

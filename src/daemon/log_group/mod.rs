@@ -62,7 +62,7 @@ impl PeerDiscovery {
         key: &SecretKey,
         notifier: &Notifier,
     ) -> Result<Group, Failure> {
-        let file = aurora_net::keys::anchor_of_log(&self.log).with_extension("peers");
+        let file = aurora_net::keys::key_base_path(&self.log).with_extension("peers");
         let stored = config_file::read(&file).ok();
         let host = self.host(stored.as_deref());
         let mut entry = Entry::new(

@@ -103,7 +103,7 @@ async fn kill_all(host: &TaskHost, timeout: Duration) {
         };
         if elapsed >= timeouts::DATA_CLIENTS_STOP {
             due = StopGroup::Database;
-        } else if elapsed >= timeouts::DATALESS_STOP {
+        } else if elapsed >= timeouts::STATELESS_TASKS_STOP {
             due = due.max(StopGroup::WithData);
         }
         if elapsed > timeouts::DATA_CLIENTS_STOP + timeout {
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn images_of_websites_are_told_from_those_of_databases() {
+    fn website_images_are_distinguished_from_database_images() {
         for (name, target, is_public, expected) in [
             ("port80", Some(80), false, true),
             ("http", Some(3000), false, true),

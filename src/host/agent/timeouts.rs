@@ -13,7 +13,7 @@ pub(crate) const KILL_ALL_SLACK: Duration = WITHDRAWAL.saturating_add(Duration::
 pub(crate) const DATA_CLIENTS_STOP: Duration = Duration::from_secs(30);
 /// How long websites with data wait for the tasks without data to stop. Shorter than [`DATA_CLIENTS_STOP`], so that the
 /// websites can still use their database while they stop.
-pub(crate) const DATALESS_STOP: Duration = Duration::from_secs(20);
+pub(crate) const STATELESS_TASKS_STOP: Duration = Duration::from_secs(20);
 pub(crate) const KILL_ALL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Covers a reconnect or a failover. It is short because the whole cluster may be shutting down.
 pub(crate) const SHUTDOWN_ACKNOWLEDGEMENT: Duration = Duration::from_secs(5);
@@ -60,7 +60,7 @@ pub(crate) const ISOLATION_ADVICE: Duration = Duration::from_secs(5);
 /// Timeout for reading from an executor's socket, which root in a Docker container can replace.
 pub(crate) const SECRET_RECOVERY: Duration = Duration::from_secs(5);
 /// How long an adopted task waits for the scheduler to resend its secrets. A scheduler before 0.8.0 never does.
-pub(crate) const RESENT_SECRETS: Duration = Duration::from_secs(30);
+pub(crate) const SECRETS_RESEND_WAIT: Duration = Duration::from_secs(30);
 
 // Users
 
@@ -93,10 +93,10 @@ pub(crate) const CPU_SAMPLE_PERIOD_MIN: Duration = Duration::from_secs(1);
 /// Lifetime of an idle task's sample, unless the scheduler requests a report. Keeps an idle host cheap.
 pub(crate) const IDLE_SAMPLE_AGE_MAX: Duration = Duration::from_secs(170);
 /// For this long, the cached copy of an upload is not verified again.
-pub(crate) const FRESH_DOWNLOAD: Duration = Duration::from_secs(60);
+pub(crate) const DOWNLOAD_FRESHNESS: Duration = Duration::from_secs(60);
 /// Delay before a new task is first searched for databases. An immediate search would slow down the start of many
 /// tasks.
-pub(crate) const FIRST_DATABASE_SEARCH: Duration = Duration::from_secs(10);
+pub(crate) const FIRST_DATABASE_SEARCH_DELAY: Duration = Duration::from_secs(10);
 /// Minimum time between searches of one task. They happen only when a report is sent anyway.
 pub(crate) const DATABASE_SEARCH_INTERVAL: Duration = Duration::from_secs(100);
 /// Delay from a change to its report. It batches changes, and lets a new task finish starting.

@@ -2,9 +2,9 @@
 
 use super::capture::Capture;
 use super::definition::{HttpProbe, PortProbe};
-use super::home_page::{HomePage, Next};
 use super::http::{Call, HttpError, Method, Response};
 use super::os::signal_group;
+use super::readiness_probe::{Next, ReadinessProbe};
 use crate::supervise::RATE_LIMITED;
 use aurora_base::clock::Instant;
 use aurora_base::format::shorten;
@@ -33,8 +33,11 @@ pub(super) enum Probe {
         /// Set by the response to a `check`.
         status: Option<u16>,
     },
-    /// The first readiness of an HTTP port.
-    Home { call: Call, page: Box<HomePage> },
+    /// The initial readiness probe of an HTTP port.
+    InitialReadiness {
+        call: Call,
+        state: Box<ReadinessProbe>,
+    },
     Shell {
         command: String,
         shell: Capture,
@@ -110,9 +113,9 @@ impl Probe {
 
     pub(super) fn deadline(&self) -> Instant {
         match self {
-            Self::Home { call, .. } | Self::Http { call, .. } | Self::Port { call, .. } => {
-                call.deadline()
-            }
+            Self::InitialReadiness { call, .. }
+            | Self::Http { call, .. }
+            | Self::Port { call, .. } => call.deadline(),
             Self::Shell { deadline, .. } => *deadline,
         }
     }
@@ -120,9 +123,9 @@ impl Probe {
     /// Returns the file descriptor to poll, if any, and whether to poll it for writing.
     pub(super) fn fd(&self) -> Option<(BorrowedFd<'_>, bool)> {
         match self {
-            Self::Home { call, .. } | Self::Http { call, .. } | Self::Port { call, .. } => {
-                Some((call.fd(), call.wants_write()))
-            }
+            Self::InitialReadiness { call, .. }
+            | Self::Http { call, .. }
+            | Self::Port { call, .. } => Some((call.fd(), call.wants_write())),
             Self::Shell { shell, .. } => Some((shell.fd()?, false)),
         }
     }
@@ -130,7 +133,7 @@ impl Probe {
     /// Returns the status with which the task has answered a readiness probe.
     pub(super) fn status(&self) -> Option<u16> {
         match self {
-            Self::Home { page, .. } => page.status,
+            Self::InitialReadiness { state, .. } => state.status,
             Self::Port { status, .. } => *status,
             Self::Http { .. } | Self::Shell { .. } => None,
         }
@@ -181,10 +184,10 @@ impl Probe {
                     ))),
                 }
             }
-            Self::Home { call, page } => {
+            Self::InitialReadiness { call, state } => {
                 let result = call.poll(now)?;
-                match page.handle(now, call, result, mask) {
-                    Next::Ask(next) => {
+                match state.handle(now, call, result, mask) {
+                    Next::Request(next) => {
                         *call = *next;
                         None
                     }

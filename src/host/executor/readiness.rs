@@ -10,7 +10,7 @@
 use super::paths;
 use crate::timeouts;
 use aurora_base::{frame, terminal};
-use aurora_model::{ExposedPort, Visit};
+use aurora_model::{ExposedPort, ProbeResult};
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -26,8 +26,8 @@ const IPV6_OFFSET: usize = PROBE_OFFSET + frame::HEADER_BYTES + PROBE_CHARS_MAX 
 /// Two bytes per port.
 const IPV6_BYTES_MAX: usize = 2_048;
 /// The offset of the last frame, which ends within the file's first block.
-const VISIT_OFFSET: usize = IPV6_OFFSET + frame::HEADER_BYTES + IPV6_BYTES_MAX;
-const VISIT_BYTES: usize = 3;
+const PROBE_RESULT_OFFSET: usize = IPV6_OFFSET + frame::HEADER_BYTES + IPV6_BYTES_MAX;
+const PROBE_RESULT_BYTES: usize = 3;
 
 /// How long open connections to this port may delay the stop signal.
 pub fn drain_time(exposed: &ExposedPort) -> Duration {
@@ -81,10 +81,10 @@ pub fn ipv6_ports(bytes: &[u8]) -> Vec<u16> {
 }
 
 /// Returns the response that a visitor would get, according to the first successful probe.
-pub fn visit(bytes: &[u8]) -> Option<Visit> {
-    let (payload, _) = frame::decode(bytes, VISIT_OFFSET, VISIT_BYTES).ok()??;
+pub fn probe_result(bytes: &[u8]) -> Option<ProbeResult> {
+    let (payload, _) = frame::decode(bytes, PROBE_RESULT_OFFSET, PROBE_RESULT_BYTES).ok()??;
     let (status, flag) = payload.split_first_chunk()?;
-    Some(Visit {
+    Some(ProbeResult {
         status: u16::from_le_bytes(*status),
         is_loop: flag != [0],
     })
@@ -131,13 +131,13 @@ impl ReadinessWriter {
         Ok(true)
     }
 
-    pub(super) fn write_visit(&self, visit: Visit) -> io::Result<()> {
+    pub(super) fn write_probe_result(&self, probe_result: ProbeResult) -> io::Result<()> {
         let mut bytes = Vec::new();
         frame::encode_with(&mut bytes, |payload| {
-            payload.extend(visit.status.to_le_bytes());
-            payload.push(visit.is_loop.into());
+            payload.extend(probe_result.status.to_le_bytes());
+            payload.push(probe_result.is_loop.into());
         });
-        self.file.write_all_at(&bytes, VISIT_OFFSET as u64)
+        self.file.write_all_at(&bytes, PROBE_RESULT_OFFSET as u64)
     }
 
     /// Replaces the probe result, or clears it with an empty one. Returns whether it changed.

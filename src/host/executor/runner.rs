@@ -7,7 +7,6 @@ use super::confined::exists_for;
 use super::control::Command;
 use super::definition::{Definition, HealthProbe};
 use super::environment::Environment;
-use super::home_page::HomePage;
 use super::http::{Call, Method};
 use super::isolation::PortBinder;
 use super::journal;
@@ -23,6 +22,7 @@ use super::paths::{LOGS, SHARED_MEMORY_LIMIT};
 use super::probe::Probe;
 use super::process_setup::ProcessSetup;
 use super::readiness::{ReadinessRecord, ReadinessWriter};
+use super::readiness_probe::ReadinessProbe;
 use super::recent_runs::RecentRuns;
 use super::states;
 use super::task_files::data_links;
@@ -85,7 +85,7 @@ pub(super) struct Runner {
     /// Checks in progress.
     probes: BTreeMap<CheckId, Probe>,
     /// The HTTP ports that have never been ready, between their probes.
-    home_pages: BTreeMap<CheckId, Box<HomePage>>,
+    readiness_probes: BTreeMap<CheckId, Box<ReadinessProbe>>,
     sockets: TaskSockets,
     /// Set if the task can become unready and runs under the native agent.
     readiness: Option<ReadinessWriter>,
@@ -118,7 +118,7 @@ impl Runner {
             recent_runs: has_daemon.then(RecentRuns::create).and_then(Result::ok),
             logs: Logs::new(&directory, &start.order, definition)?,
             disk_limit: None,
-            home_pages: HomePage::all(definition, &start.order),
+            readiness_probes: ReadinessProbe::all(definition, &start.order),
             sockets: TaskSockets::default(),
             held_announcer: start.announcer.take_if(|_| start.order.is_secondary),
             sequence: start.order.reserved_sequence,
@@ -437,18 +437,20 @@ impl Runner {
             let outcome = self
                 .start
                 .supervisor
-                .weigh_probe(now, check, status, outcome);
+                .record_probe_status(now, check, status, outcome);
             // ORDER: the address family is recorded before the task is reported as ready.
             match (self.probes.remove(&check), &outcome) {
                 (Some(Probe::Port { call, port, .. }), None) => {
                     self.record_family(port.number, call.uses_ipv6())
                 }
-                (Some(Probe::Home { page, .. }), None) => self.accept_home_page(check, *page),
-                (Some(Probe::Home { mut page, .. }), Some(_)) => {
-                    if let Some(message) = page.rejection.take() {
+                (Some(Probe::InitialReadiness { state, .. }), None) => {
+                    self.accept_readiness_probe(check, *state)
+                }
+                (Some(Probe::InitialReadiness { mut state, .. }), Some(_)) => {
+                    if let Some(message) = state.rejection.take() {
                         self.start.supervisor.fail(now, message);
                     }
-                    self.home_pages.insert(check, page);
+                    self.readiness_probes.insert(check, state);
                 }
                 (Some(probe), _) => probe.cancel(),
                 (None, _) => {}
@@ -477,10 +479,10 @@ impl Runner {
         self.start.supervisor.handle_checked(now, check, failure);
     }
 
-    fn accept_home_page(&mut self, check: CheckId, page: HomePage) {
-        self.record_family(page.number, page.uses_ipv6);
-        if let (Some(file), Some(visit)) = (&self.readiness, page.visit())
-            && let Err(error) = file.write_visit(visit)
+    fn accept_readiness_probe(&mut self, check: CheckId, state: ReadinessProbe) {
+        self.record_family(state.number, state.uses_ipv6);
+        if let (Some(file), Some(probe_result)) = (&self.readiness, state.probe_result())
+            && let Err(error) = file.write_probe_result(probe_result)
         {
             journal::note(format_args!(
                 "cannot record the result of the probe: {error}"
@@ -488,7 +490,7 @@ impl Runner {
         }
         let definition = self.start.definition.probes.get_mut(check.0);
         if let Some(HealthProbe::Port(port)) = definition.map(|it| &mut it.probe) {
-            port.domain = page.accepted_domain;
+            port.domain = state.accepted_domain;
         }
     }
 
@@ -687,11 +689,14 @@ impl Runner {
 
     fn begin_check(&mut self, check: CheckId) {
         let now = clock::now();
-        if let Some(mut page) = self.home_pages.remove(&check) {
-            return match page.begin(now) {
-                Ok(call) => drop(self.probes.insert(check, Probe::Home { call, page })),
+        if let Some(mut state) = self.readiness_probes.remove(&check) {
+            return match state.begin(now) {
+                Ok(call) => drop(
+                    self.probes
+                        .insert(check, Probe::InitialReadiness { call, state }),
+                ),
                 Err(reason) => {
-                    self.home_pages.insert(check, page);
+                    self.readiness_probes.insert(check, state);
                     self.handle_checked(now, check, Some(reason));
                 }
             };

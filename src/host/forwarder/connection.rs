@@ -41,12 +41,12 @@ pub(crate) struct Context<'a> {
     pub(crate) pool: Option<&'a mut Pool>,
     pub(crate) dialer: &'a mut Dialer,
     pub(crate) warnings: &'a mut Vec<String>,
-    pub(crate) due: &'a mut Due,
+    pub(crate) due: &'a mut PendingWork,
 }
 
 /// The periodic work that is pending because of activity on connections.
 #[derive(Debug, Default)]
-pub(crate) struct Due {
+pub(crate) struct PendingWork {
     /// A port that an update is watching has request counts that the agent has not received.
     pub(crate) latest_counts: bool,
     /// Some port has request counts for the next usage report.
@@ -94,7 +94,7 @@ struct Upstream {
     /// Set once the last response of the connection has begun: whether it is an ordinary response rather than a stream.
     is_last_response_ordinary: Option<bool>,
     /// While the backend's task is stopping: the bytes that both sides have received, and when that count last changed.
-    moved: Option<(u64, Instant)>,
+    transfer_progress: Option<(u64, Instant)>,
     /// Once one side is broken: the bytes that the other has acknowledged, and since when.
     stalled: Option<(u64, Instant)>,
 }
@@ -107,7 +107,7 @@ impl Upstream {
 
 /// The state that is kept from an [`Upstream`] while its request is resent to the same backend.
 #[derive(Debug)]
-struct Repetition {
+struct Resend {
     backend: Backend,
     is_draining: bool,
     wait: Wait,
@@ -126,7 +126,7 @@ pub(crate) struct Connection {
     /// Requests for the next backend, which the previous one has missed.
     replay: Vec<u8>,
     /// Set while requests are being resent to the same backend, and must not go to another backend.
-    repetition: Option<Box<Repetition>>,
+    resend: Option<Box<Resend>>,
     /// `None` if the connection is opaque.
     http: Option<Tracker>,
     /// The number of link handshakes that this backend has rejected, which selects the key for the next.
@@ -155,7 +155,7 @@ impl Connection {
             deadline: Some(now + timeout),
             hold_until: now + timeouts::CLIENT_HOLD,
             replay: Vec::new(),
-            repetition: None,
+            resend: None,
             http: is_http.then(Tracker::default),
             rejections: 0,
         }
@@ -250,8 +250,8 @@ impl Connection {
             return false;
         };
         let received = (self.client.acknowledged()).wrapping_add(upstream.socket.acknowledged());
-        upstream.moved.take_if(|it| it.0 != received);
-        let stalled = now.since(upstream.moved.get_or_insert((received, now)).1);
+        upstream.transfer_progress.take_if(|it| it.0 != received);
+        let stalled = now.since(upstream.transfer_progress.get_or_insert((received, now)).1);
         if self.client.is_delivered() && upstream.socket.is_delivered() {
             stalled < timeouts::SENDER_STALL
         } else {
@@ -337,7 +337,7 @@ impl Connection {
     fn connect(&mut self, context: &mut Context<'_>) -> Option<Progress> {
         // The task no longer accepts connections, so the resent request may have crashed it. Do not try another
         // backend.
-        if let (Some(mut failed), Some(http)) = (self.repetition.take(), &self.http) {
+        if let (Some(mut failed), Some(http)) = (self.resend.take(), &self.http) {
             failed.wait.note_close(&failed.backend, http, context);
             self.client.close();
             return Some(Progress::Closed);
@@ -376,7 +376,7 @@ impl Connection {
                     request: Position::default(),
                     wait: Wait::new(context.now),
                     is_last_response_ordinary: None,
-                    moved: None,
+                    transfer_progress: None,
                     stalled: None,
                 };
                 self.enter(
@@ -425,9 +425,9 @@ impl Connection {
                     socket.send(self.client.proxy_header(self.origin).as_bytes());
                 }
                 upstream.request = upstream.socket.position();
-                if let Some(repetition) = self.repetition.take() {
-                    upstream.is_draining |= repetition.is_draining;
-                    upstream.wait = repetition.wait;
+                if let Some(resend) = self.resend.take() {
+                    upstream.is_draining |= resend.is_draining;
+                    upstream.wait = resend.wait;
                     context.due.sweep = true;
                 }
                 if !self.replay.is_empty() {
@@ -612,7 +612,7 @@ impl Connection {
             }
         } else if is_client_waiting && http.is_unanswered() {
             // Resend to the same task, because only one of its worker processes may have died.
-            if let Some(requests) = http.take_for_repetition() {
+            if let Some(requests) = http.take_for_resend() {
                 self.repeat(requests, upstream, context);
                 return true;
             }
@@ -626,7 +626,7 @@ impl Connection {
     /// Sends requests to the backend that has dropped them, on a new connection.
     fn repeat(&mut self, requests: Vec<u8>, dropped: &Upstream, context: &mut Context<'_>) {
         self.replay = requests;
-        self.repetition = Some(Box::new(Repetition {
+        self.resend = Some(Box::new(Resend {
             backend: dropped.backend.clone(),
             is_draining: dropped.is_draining,
             wait: dropped.wait.clone(),

@@ -15,7 +15,7 @@ const PERIOD_REQUESTS_MIN: u64 = 20;
 /// The request counts of one port.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
-    latest: BTreeMap<TaskId, Periods>,
+    latest: BTreeMap<TaskId, TaskCounts>,
     /// The requests since the last usage report, by the task that they reached.
     unsent: BTreeMap<Option<TaskId>, (Traffic, Vec<RequestExample>)>,
     known: KnownRequests,
@@ -24,7 +24,7 @@ pub(crate) struct Counts {
 /// The recent request counts of one task. Only new requests end a period, so a standby task keeps its counts from just
 /// before the traffic switch.
 #[derive(Debug, Default)]
-struct Periods {
+struct TaskCounts {
     previous: Traffic,
     current: Traffic,
     /// The sum of all periods before `current`.
@@ -49,10 +49,13 @@ impl Counts {
         let Some(task) = task else {
             return;
         };
-        let periods = self.latest.entry(task.clone()).or_insert_with(|| Periods {
-            since: now,
-            ..Periods::default()
-        });
+        let periods = self
+            .latest
+            .entry(task.clone())
+            .or_insert_with(|| TaskCounts {
+                since: now,
+                ..TaskCounts::default()
+            });
         if now.since(periods.since) >= timeouts::COUNTS_PERIOD_MIN
             && periods.current.outcomes().total() >= PERIOD_REQUESTS_MIN
         {

@@ -14,9 +14,9 @@ pub(crate) struct Wait {
     /// When the backend was last sent data, unless a request was already waiting.
     since: Instant,
     /// Whether the client disconnected before the request counted as delayed. The task may still respond.
-    has_left_early: bool,
+    has_client_disconnected_early: bool,
     /// While the body of a successful response is incomplete: how long its request has waited.
-    open_body: Option<Duration>,
+    incomplete_body_wait: Option<Duration>,
     /// Whether the client has read that body more slowly than the backend has sent it.
     has_slow_client: bool,
 }
@@ -35,8 +35,8 @@ impl Wait {
         Self {
             stage: Stage::None,
             since: now,
-            has_left_early: false,
-            open_body: None,
+            has_client_disconnected_early: false,
+            incomplete_body_wait: None,
             has_slow_client: false,
         }
     }
@@ -51,14 +51,14 @@ impl Wait {
 
     /// Ends the wait without counting anything.
     pub(crate) fn cancel(&mut self) {
-        self.open_body = None;
+        self.incomplete_body_wait = None;
         self.stage = Stage::None;
     }
 
     /// Handles data that was sent to the backend.
     pub(crate) fn note_request(&mut self, http: Option<&Tracker>, context: &mut Context<'_>) {
         // The tracker now has the path of another request.
-        self.open_body = None;
+        self.incomplete_body_wait = None;
         if self.stage == Stage::None {
             self.since = context.now;
             if http.is_some_and(Tracker::is_waiting) {
@@ -85,15 +85,15 @@ impl Wait {
                 ..Traffic::default()
             };
             context.count(backend, delayed);
-            if let Some(http) = http.filter(|_| self.has_left_early) {
+            if let Some(http) = http.filter(|_| self.has_client_disconnected_early) {
                 context.classify(backend, http, RequestEnd::GivenUp, Traffic::DELAY);
             }
         }
-        self.has_left_early |= self.stage == Stage::Begun && !has_client;
-        if self.stage == Stage::Delayed && !has_client && !self.has_left_early {
+        self.has_client_disconnected_early |= self.stage == Stage::Begun && !has_client;
+        if self.stage == Stage::Delayed && !has_client && !self.has_client_disconnected_early {
             self.stage = Stage::None;
             let waited = context.now.since(self.since);
-            let is_impatient = waited < Traffic::PATIENCE;
+            let is_impatient = waited < Traffic::LONG_POLL_MIN;
             let given_up = Traffic {
                 abandoned: is_impatient.into(),
                 expired: (!is_impatient).into(),
@@ -123,12 +123,12 @@ impl Wait {
         }
         self.stage = Stage::None;
         context.count(backend, answered);
-        self.open_body = None;
+        self.incomplete_body_wait = None;
         if !http.is_for_latest_request {
             return;
         }
         if http.status < 400 && http.is_in_response_body() && !http.is_stream {
-            self.open_body = Some(waited);
+            self.incomplete_body_wait = Some(waited);
             self.has_slow_client = false;
         } else {
             context.classify(backend, http, RequestEnd::Response(http.status), waited);
@@ -142,7 +142,10 @@ impl Wait {
         http: &Tracker,
         context: &mut Context<'_>,
     ) {
-        if let Some(waited) = self.open_body.take_if(|_| !http.is_in_response_body()) {
+        if let Some(waited) = self
+            .incomplete_body_wait
+            .take_if(|_| !http.is_in_response_body())
+        {
             context.classify(backend, http, RequestEnd::Response(http.status), waited);
         }
     }
@@ -160,7 +163,7 @@ impl Wait {
         http: &Tracker,
         context: &mut Context<'_>,
     ) {
-        if let Some(waited) = self.open_body.take()
+        if let Some(waited) = self.incomplete_body_wait.take()
             && !self.has_slow_client
         {
             let truncated = Traffic {

@@ -120,7 +120,7 @@ impl Tracker {
     }
 
     /// Returns the bytes of safe requests that the backend has dropped unanswered. They are resent only once.
-    pub fn take_for_repetition(&mut self) -> Option<Vec<u8>> {
+    pub fn take_for_resend(&mut self) -> Option<Vec<u8>> {
         let is_repeatable = self.is_waiting() && self.methods == MethodKind::Safe;
         self.replay.take_if(|_| is_repeatable)
     }

@@ -1,6 +1,6 @@
 //! The event loop: listeners, connections, timers and the control socket.
 
-use crate::connection::{Connection, Context, Due, Progress};
+use crate::connection::{Connection, Context, PendingWork, Progress};
 use crate::control::{self, Backend, Host, LISTENERS_PER_MESSAGE, Message, Route, Stop};
 use crate::dial::Dialer;
 use crate::link::{Link, SLACK_BYTES};
@@ -120,7 +120,7 @@ pub struct Forwarder {
     paused_until: Option<Instant>,
     next_overload_warning: Instant,
     stops: Stops,
-    due: Due,
+    due: PendingWork,
     next_latest_counts: Instant,
     next_new_counts: Instant,
     next_sweep: Instant,
@@ -165,7 +165,7 @@ impl Forwarder {
             paused_until: None,
             next_overload_warning: Instant::ZERO,
             stops: Stops::default(),
-            due: Due::default(),
+            due: PendingWork::default(),
             next_latest_counts: Instant::ZERO,
             next_new_counts: Instant::ZERO,
             next_sweep: Instant::ZERO,

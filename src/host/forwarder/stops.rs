@@ -16,7 +16,7 @@ pub(crate) struct Stops(BTreeMap<(TaskId, u16), (StopMode, Instant)>);
 
 /// The result of [`Stops::review`].
 #[derive(Debug, Default)]
-pub(crate) struct Review {
+pub(crate) struct StopReview {
     /// The slots of the connections to close.
     pub(crate) closed: Vec<usize>,
     /// The tasks that may finish their transfers, and whether each has a transfer that is making progress.
@@ -44,8 +44,8 @@ impl Stops {
         &self,
         connections: impl Iterator<Item = (usize, &'a mut Connection)>,
         now: Instant,
-    ) -> Review {
-        let mut review = Review::default();
+    ) -> StopReview {
+        let mut review = StopReview::default();
         let mut streams = Vec::new();
         let mut transferring = BTreeSet::new();
         for (index, connection) in connections {

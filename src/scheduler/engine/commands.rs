@@ -37,11 +37,15 @@ pub(super) fn run_at_level(step: &mut Step<'_>, command: &Command) -> Reply {
 
 /// Executes a command. Unless the reply is [`ReplyCode::Ok`], the caller must discard the step.
 pub(super) fn run(step: &mut Step<'_>, command: &Command) -> Reply {
-    run_among(step, command, &[])
+    run_with_siblings(step, command, &[])
 }
 
 /// Like [`run`], for a command that may take over the domains of `siblings`.
-pub(super) fn run_among(step: &mut Step<'_>, command: &Command, siblings: &[JobKey]) -> Reply {
+pub(super) fn run_with_siblings(
+    step: &mut Step<'_>,
+    command: &Command,
+    siblings: &[JobKey],
+) -> Reply {
     if let Some(rejection) = temporary::reject_change(&step.tables, command) {
         return rejection;
     }

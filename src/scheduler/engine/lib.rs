@@ -335,7 +335,9 @@ impl Engine {
                 "versions increase"
             );
 
-            self.leader.routes.follow_tables(&self.committed, &tables);
+            self.leader
+                .routes
+                .handle_table_change(&self.committed, &tables);
             self.committed = tables;
             self.position = position;
             self.effects

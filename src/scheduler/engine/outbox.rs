@@ -163,11 +163,11 @@ impl Engine {
         if active.any(|it| it.status == ScheduleStatus::Running) {
             return false;
         }
-        let visits = self.leader.updates.visits.get(task.job());
+        let probe_results = self.leader.updates.probe_results.get(task.job());
         tables.tasks_of_job(task.job()).any(|old| {
-            let visit = visits.and_then(|it| it.get(&old.id));
+            let probe_result = probe_results.and_then(|it| it.get(&old.id));
             crate::updates::is_working_old_task(record, old)
-                && visit.is_none_or(|it| it.status != 500)
+                && probe_result.is_none_or(|it| it.status != 500)
         })
     }
 }

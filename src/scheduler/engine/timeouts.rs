@@ -18,10 +18,10 @@ pub(crate) const PREEMPTION_BATCH_DELAY: Duration = Duration::from_millis(20);
 /// Extension of a reservation while victims are still stopping.
 pub(crate) const RESERVATION_EXTENSION: Duration = Duration::from_secs(10);
 /// How long after a cold start a service's further instances wait for hosts that are still booting.
-pub(crate) const HOST_RETURN: Duration = Duration::from_secs(60);
+pub(crate) const HOST_BOOT_WAIT: Duration = Duration::from_secs(60);
 /// Interval between the placement attempts of instances that wait for booting hosts. A backoff would also delay the
 /// other tasks of their group.
-pub(crate) const HOST_RETURN_POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const HOST_BOOT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which instances follow the hosts.
 pub(crate) const PER_HOST_REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 

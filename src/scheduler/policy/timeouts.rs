@@ -38,9 +38,9 @@ pub const BUILD_HOST_GRACE: Duration = Duration::from_secs(5);
 // Requests
 
 /// How long a new version gets for its first success. The first request may load the application, or fill a cache.
-pub(crate) const FIRST_SUCCESS: Duration = Duration::from_secs(20);
+pub(crate) const FIRST_SUCCESS_WAIT: Duration = Duration::from_secs(20);
 /// Maximum length of the watch period while no request has succeeded and visitors are still waiting.
-pub(crate) const FIRST_RESPONSE: Duration = Duration::from_secs(120);
+pub(crate) const FIRST_RESPONSE_WAIT: Duration = Duration::from_secs(120);
 /// The requests to a service are judged in periods of this length. A busy host reports about as often.
 pub(crate) const REQUESTS_PERIOD: Duration = Duration::from_secs(10);
 /// Failures become a problem once they have gone on for this long. A burst is shorter.

@@ -124,7 +124,7 @@ pub struct TaskReport {
     /// In the terminal report of a backup, its result, by the identity of the directory.
     pub backups: BTreeMap<u64, crate::BackupRecord>,
     /// The response that a visitor would get from a running task's first HTTP port.
-    pub visit: Option<crate::Visit>,
+    pub probe_result: Option<crate::ProbeResult>,
 }
 
 impl TaskReport {
@@ -143,7 +143,7 @@ impl TaskReport {
             has_port_conflict: false,
             generations: BTreeMap::new(),
             backups: BTreeMap::new(),
-            visit: None,
+            probe_result: None,
         }
     }
 }
@@ -158,7 +158,7 @@ tagged_struct! {
     ExecutorSetup { 0 flags, 1 path, 2 resources, 3 mounts }
     TaskReport {
         0 task, 1 sequence, 2 state, 3 message, 4 at, 5 exit, 6 is_unready, 7 has_data,
-        8 has_port_conflict, 9 generations, 10 failed_process, 11 backups, 12 visit,
+        8 has_port_conflict, 9 generations, 10 failed_process, 11 backups, 12 probe_result,
     }
 }
 tagged_enum!(TaskState { 0 Failed, 1 Finished, 2 Killed, 3 Lost, 4 Running, 5 Starting });

@@ -79,7 +79,9 @@ pub use task::{
     SlaPolicy, TaskConfig, TaskId, UNSECURE,
 };
 pub use task_kind::TaskKind;
-pub use traffic::{Durations, PortTraffic, RequestExample, Symptom, TaskTraffic, Traffic, Visit};
+pub use traffic::{
+    Durations, PortTraffic, ProbeResult, RequestExample, Symptom, TaskTraffic, Traffic,
+};
 pub use update::{
     InstanceConfig, InstanceRange, InstanceUpdateEvent, JobUpdate, PulseStatus, UpdateAction,
     UpdateEvent, UpdateFailure, UpdateFailureCause, UpdateKey, UpdateSettings, UpdateStatus,

@@ -113,7 +113,7 @@ impl Isolation {
 
     /// Whether a path belongs to the host's mail server, which accepts mail only through a setuid or setgid program.
     pub fn is_mail_queue(path: &Path) -> bool {
-        const SERVERS: [&str; 8] = [
+        const MAIL_SERVERS: [&str; 8] = [
             "clientmqueue",
             "dma",
             "exim",
@@ -129,7 +129,7 @@ impl Isolation {
         };
         let name = rest.iter().next().unwrap_or_default().to_string_lossy();
         let name = name.trim_end_matches(['4']).trim_end_matches("-client");
-        SERVERS.contains(&name)
+        MAIL_SERVERS.contains(&name)
     }
 
     /// Whether a path is a usual home, or has the keys or the session of a user, or programs that its login runs.

@@ -26,9 +26,9 @@ pub struct Traffic {
     pub misses: u64,
     /// Requests that have waited for [`Self::DELAY`], whether or not they have ended since.
     pub delayed: u64,
-    /// Delayed requests that their clients abandoned within [`Self::PATIENCE`].
+    /// Delayed requests that their clients abandoned within [`Self::LONG_POLL_MIN`].
     pub abandoned: u64,
-    /// Delayed requests that their clients abandoned after [`Self::PATIENCE`].
+    /// Delayed requests that their clients abandoned after [`Self::LONG_POLL_MIN`].
     pub expired: u64,
     /// Delayed requests that the task closed without a response.
     pub dropped: u64,
@@ -43,7 +43,7 @@ impl Traffic {
     /// A request that waits this long for its response to begin is delayed.
     pub const DELAY: Duration = Duration::from_secs(2);
     /// A long-polling client waits longer than this before it gives up.
-    pub const PATIENCE: Duration = Duration::from_secs(15);
+    pub const LONG_POLL_MIN: Duration = Duration::from_secs(15);
     /// The status of a site that is starting, overloaded or in maintenance.
     pub const UNAVAILABLE: u16 = 503;
 
@@ -217,13 +217,13 @@ impl RequestExample {
     }
 
     /// Whether both are the same request with the same result.
-    pub fn is_like(&self, other: &Self) -> bool {
+    pub fn has_same_result(&self, other: &Self) -> bool {
         (self.symptom, self.status, &self.request) == (other.symptom, other.status, &other.request)
     }
 
     /// Adds this example to a list that is sorted by descending frequency. In a full list, replaces the last entry.
     pub fn add_to(self, list: &mut Vec<Self>) {
-        if let Some(same) = list.iter_mut().find(|it| it.is_like(&self)) {
+        if let Some(same) = list.iter_mut().find(|it| it.has_same_result(&self)) {
             same.count = same.count.saturating_add(self.count);
         } else {
             list.truncate(Self::LIST_MAX - 1);
@@ -267,17 +267,17 @@ pub struct PortTraffic {
 
 /// The response that a visitor would get from a task, according to its first successful readiness probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Visit {
+pub struct ProbeResult {
     /// The status after the redirects within the site.
     pub status: u16,
     /// Whether the redirects form a loop, or lead to an address that visitors cannot reach.
     pub is_loop: bool,
 }
 
-impl Visit {
+impl ProbeResult {
     /// Whether the response shows a misconfigured site, even without a comparison to the previous version. 404 is
     /// normal for an API.
-    pub fn is_never_meant(self) -> bool {
+    pub fn is_misconfigured(self) -> bool {
         self.is_loop || self.status == 400
     }
 
@@ -296,5 +296,5 @@ tagged_struct! {
     RequestExample { 0 symptom, 1 request, 2 status, 3 count }
     TaskTraffic { 0 task, 1 port, 2 traffic, 3 total, 4 examples, 5 has_responded }
     PortTraffic { 0 port, 1 task, 2 traffic, 3 examples }
-    Visit { 0 status, 1 is_loop }
+    ProbeResult { 0 status, 1 is_loop }
 }

@@ -152,23 +152,23 @@ impl fmt::Debug for Keyring {
 
 /// Returns the file that describes the machine of the replica in `log`.
 pub fn machine_file(log: &Path) -> PathBuf {
-    companion(
+    companion_file(
         &std::path::absolute(log).unwrap_or_default(),
         "host-key.machine",
     )
 }
 
-fn companion(log: &Path, extension: &str) -> PathBuf {
-    keys::with_suffix(&keys::anchor_of_log(log), extension)
+fn companion_file(log: &Path, extension: &str) -> PathBuf {
+    keys::with_suffix(&keys::key_base_path(log), extension)
 }
 
 /// Returns the file that exists if the replica in `log` was copied from another machine.
 fn clone_marker(log: &Path) -> PathBuf {
-    companion(log, "host-key.cloned")
+    companion_file(log, "host-key.cloned")
 }
 
 fn open_host_key(log: &Path, address: &str) -> Result<HostKey, FileError> {
-    let file = companion(log, "host-key");
+    let file = companion_file(log, "host-key");
     let record = machine_file(log);
     let name = record.file_name().unwrap_or_default().to_string_lossy();
     let directory = file.parent().unwrap_or(&file);
@@ -200,7 +200,7 @@ impl Keyring {
                 keys: vec![hex::encode(key.bytes())],
                 members: Vec::new(),
             }),
-            ring_file: companion(log, "keyring"),
+            ring_file: companion_file(log, "keyring"),
             host: host.ok().map(Arc::new),
             is_clone: clone_marker(log).exists(),
             key,
@@ -216,10 +216,10 @@ impl Keyring {
     /// Deletes the identity of a stopped replica that is about to join a cluster. Returns the file of its earlier keys,
     /// which must not stay in place.
     pub fn reset(log: &Path) -> PathBuf {
-        drop(fs::remove_file(companion(log, "host-key")));
+        drop(fs::remove_file(companion_file(log, "host-key")));
         drop(fs::remove_file(machine_file(log)));
         drop(fs::remove_file(clone_marker(log)));
-        companion(log, "keyring")
+        companion_file(log, "keyring")
     }
 
     /// Returns the current and the earlier keys.

@@ -324,7 +324,7 @@ pub fn update(path: &Path, key: &SecretKey) -> Result<(), KeyError> {
 pub const LOG_KEYS_DIRECTORY: &str = "keys";
 
 /// Returns the path next to which the keys and other small files of the log in `log` are stored.
-pub fn anchor_of_log(log: &Path) -> PathBuf {
+pub fn key_base_path(log: &Path) -> PathBuf {
     let inside = log.join(LOG_KEYS_DIRECTORY);
     if inside.is_dir() {
         return inside.join("db");
@@ -334,7 +334,7 @@ pub fn anchor_of_log(log: &Path) -> PathBuf {
 
 /// Returns the default path of a key file of the log in `log`.
 pub fn file_of_log(log: &Path, name: &str) -> PathBuf {
-    let anchor = anchor_of_log(log);
+    let anchor = key_base_path(log);
     anchor.parent().unwrap_or(Path::new("/")).join(name)
 }
 

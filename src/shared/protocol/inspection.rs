@@ -118,7 +118,7 @@ pub struct Findings {
     /// The task ID.
     pub task: String,
     /// The paths that the task has written, and that are lost when the task is replaced. Databases come first.
-    pub unkept: Vec<Unkept>,
+    pub ephemeral_paths: Vec<EphemeralPath>,
     /// A path outside the data directories that the task has written after its start-up, which a new task would not
     /// recreate.
     pub written_while_serving: Option<String>,
@@ -126,11 +126,11 @@ pub struct Findings {
     pub replaced_library: Option<String>,
     /// The TCP ports that the task has opened to other machines, and that its job does not declare.
     pub undeclared_ports: Vec<u16>,
-    /// Whether the search for `unkept` reached a limit before it had seen everything.
+    /// Whether the search for `ephemeral_paths` reached a limit before it had seen everything.
     pub is_incomplete: bool,
     /// A program that the task runs, or one of the job's `paths`, that the host no longer has.
     pub missing_path: Option<String>,
-    /// The top-level directories that belong to the task's build. Set only if the task has `unkept` files.
+    /// The top-level directories that belong to the task's build. Set only if the task has `ephemeral_paths`.
     pub build_directories: Vec<String>,
     /// The first files in the task's kept working directory for which the program's version was kept instead of the
     /// release's.
@@ -141,16 +141,21 @@ pub struct Findings {
 
 impl Findings {
     pub fn database(&self) -> Option<&String> {
-        let first = self.unkept.first();
+        let first = self.ephemeral_paths.first();
         Some(
             &first
-                .filter(|it| matches!(it.kind, UnkeptKind::Database | UnkeptKind::ServerDatabase))?
+                .filter(|it| {
+                    matches!(
+                        it.kind,
+                        EphemeralKind::Database | EphemeralKind::ServerDatabase
+                    )
+                })?
                 .path,
         )
     }
 
     /// Whether a kept working directory would preserve a path that the task has written.
-    pub fn is_keepable(&self, path: &str) -> bool {
+    pub fn is_covered_by_kept_workdir(&self, path: &str) -> bool {
         let path = std::path::Path::new(path);
         path.is_relative() && !self.build_directories.iter().any(|it| path.starts_with(it))
     }
@@ -163,15 +168,15 @@ impl Findings {
 
 /// A path outside the data directories to which a task has written.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Unkept {
-    pub kind: UnkeptKind,
+pub struct EphemeralPath {
+    pub kind: EphemeralKind,
     /// Relative to the working directory, in `~/`, or absolute in an image.
     pub path: String,
 }
 
 /// The kinds of path that a task has written, most important first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum UnkeptKind {
+pub enum EphemeralKind {
     /// A SQLite database.
     Database,
     /// The directory of a database server.
@@ -187,7 +192,7 @@ pub enum UnkeptKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindingsV2 {
     task: String,
-    unkept: Vec<Unkept>,
+    ephemeral_paths: Vec<EphemeralPath>,
     written_while_serving: Option<String>,
     replaced_library: Option<String>,
     undeclared_ports: Vec<u16>,
@@ -197,7 +202,7 @@ impl From<Findings> for FindingsV2 {
     fn from(found: Findings) -> Self {
         Self {
             task: found.task,
-            unkept: found.unkept,
+            ephemeral_paths: found.ephemeral_paths,
             written_while_serving: found.written_while_serving,
             replaced_library: found.replaced_library,
             undeclared_ports: found.undeclared_ports,
@@ -209,7 +214,7 @@ impl From<FindingsV2> for Findings {
     fn from(found: FindingsV2) -> Self {
         Self {
             task: found.task,
-            unkept: found.unkept,
+            ephemeral_paths: found.ephemeral_paths,
             written_while_serving: found.written_while_serving,
             replaced_library: found.replaced_library,
             undeclared_ports: found.undeclared_ports,
@@ -241,10 +246,12 @@ impl From<Findings> for Inspection {
 
 impl From<Inspection> for Findings {
     fn from(found: Inspection) -> Self {
-        let kind = UnkeptKind::Database;
+        let kind = EphemeralKind::Database;
         Self {
             task: found.task,
-            unkept: Vec::from_iter(found.database.map(|path| Unkept { kind, path })),
+            ephemeral_paths: Vec::from_iter(
+                found.database.map(|path| EphemeralPath { kind, path }),
+            ),
             replaced_library: found.replaced_library,
             ..Self::default()
         }

@@ -140,17 +140,17 @@ impl DiskSpace {
     }
 
     /// Returns the free space, or the free inodes converted to bytes, whichever is lower.
-    pub fn scarcest_bytes(&self) -> u64 {
+    pub fn effective_free_bytes(&self) -> u64 {
         self.free_bytes.min(self.free_inode_bytes())
     }
 
     /// The free space below which the disk is low: a tenth of its size, and at most [`DISK_LOW_BYTES`].
-    pub fn low_bytes(&self) -> u64 {
+    pub fn low_threshold_bytes(&self) -> u64 {
         (self.total_bytes / 10).min(DISK_LOW_BYTES)
     }
 
     pub fn is_low(&self) -> bool {
-        self.scarcest_bytes() < self.low_bytes()
+        self.effective_free_bytes() < self.low_threshold_bytes()
     }
 }
 

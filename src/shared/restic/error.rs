@@ -14,7 +14,7 @@ pub struct Error {
 
 /// Error phrases by fault. Restic has no exit codes for these faults before 0.17, and none for backend errors. The
 /// first match counts.
-const PHRASES: [(BackupFault, &[&str]); 5] = [
+const FAULT_PHRASES: [(BackupFault, &[&str]); 5] = [
     (
         BackupFault::WrongPassword,
         &["wrong password or no key found"],
@@ -64,7 +64,7 @@ const PHRASES: [(BackupFault, &[&str]); 5] = [
 
 /// The phrases with which backends report that a repository's `config` file is absent. Restic prints "Is there a
 /// repository at the following location?" after any other error too.
-const ABSENCE: [&str; 8] = [
+const NOT_FOUND_PHRASES: [&str; 8] = [
     "no such file or directory",
     "does not exist",
     "doesn't exist",
@@ -76,7 +76,7 @@ const ABSENCE: [&str; 8] = [
 ];
 
 /// The phrases with which restic reports data that it has downloaded, but cannot use.
-const CORRUPTION: [&str; 8] = [
+const CORRUPTION_PHRASES: [&str; 8] = [
     "ID does not match",
     "ciphertext verification failed",
     "invalid data returned",
@@ -91,7 +91,7 @@ const CORRUPTION: [&str; 8] = [
 /// errors" after a failed download too.
 pub(crate) fn proves_damage(line: &str) -> bool {
     let is_missing_pack = line.starts_with("pack ") && line.ends_with(": does not exist");
-    is_missing_pack || CORRUPTION.iter().any(|it| line.contains(it))
+    is_missing_pack || CORRUPTION_PHRASES.iter().any(|it| line.contains(it))
 }
 
 impl Error {
@@ -107,7 +107,7 @@ impl Error {
     /// Whether an error of no other known kind says that a file is absent.
     pub(crate) fn reports_absence(&self) -> bool {
         let text = self.detail.to_lowercase();
-        self.fault == BackupFault::Other && ABSENCE.iter().any(|it| text.contains(it))
+        self.fault == BackupFault::Other && NOT_FOUND_PHRASES.iter().any(|it| text.contains(it))
     }
 
     pub fn new(fault: BackupFault, detail: impl Into<String>) -> Self {
@@ -121,7 +121,7 @@ impl Error {
         // Ignore paths and URLs, whose words the user has chosen and could match a phrase.
         let words = stderr.split_whitespace().filter(|it| !it.contains('/'));
         let text = Vec::from_iter(words).join(" ").to_lowercase();
-        let found = PHRASES
+        let found = FAULT_PHRASES
             .iter()
             .find(|(_, phrases)| phrases.iter().any(|it| text.contains(it)));
         Self::new(found.map_or(default, |(fault, _)| *fault), stderr)

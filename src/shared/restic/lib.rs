@@ -8,7 +8,7 @@ mod repository;
 mod snapshot;
 
 pub use error::Error;
-pub use maintenance::Standing;
+pub use maintenance::RetentionClass;
 pub use program::{Restic, Restored, outdated};
 pub use repository::Repository;
 pub use snapshot::{CLUSTER_TAG, DATA_TAG, ROUND_TAG, SIZE_TAG, SavedCopy, Snapshot};

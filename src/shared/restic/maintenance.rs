@@ -12,11 +12,11 @@ use std::time::Duration;
 
 /// All snapshots of this recent period are kept, so that a backup right after a mistake does not replace that day's
 /// good snapshot.
-const RECENT: Duration = Duration::from_secs(24 * 3_600);
+const KEEP_ALL_PERIOD: Duration = Duration::from_secs(24 * 3_600);
 
 /// How the retention policy treats a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum RetentionClass {
     /// A snapshot of another backup, which is never deleted.
     Foreign,
     Good,
@@ -36,7 +36,7 @@ impl Restic {
     pub fn maintain(
         &self,
         keep: Retention,
-        standing: impl Fn(&Snapshot) -> Standing,
+        retention_class: impl Fn(&Snapshot) -> RetentionClass,
         record: &mut BackupRecord,
     ) -> Result<(), Error> {
         let now = clock::wall();
@@ -46,7 +46,7 @@ impl Restic {
         if may_delete && !record.is_damaged() {
             result = self
                 .list()
-                .and_then(|all| self.forget(&expired(&all, standing, keep, now)));
+                .and_then(|all| self.forget(&expired(&all, retention_class, keep, now)));
         }
         // A repository that forbids deletions is checked too.
         if record.is_check_due(now) {
@@ -76,7 +76,7 @@ impl Restic {
 /// Returns the IDs to forget among `all`, which are ordered by time.
 fn expired(
     all: &[Snapshot],
-    standing: impl Fn(&Snapshot) -> Standing,
+    retention_class: impl Fn(&Snapshot) -> RetentionClass,
     keep: Retention,
     now: Timestamp,
 ) -> Vec<&str> {
@@ -84,18 +84,19 @@ fn expired(
     let mut usable = Vec::new();
     let mut good = Vec::new();
     for snapshot in all.iter().rev() {
-        let standing = standing(snapshot);
-        if standing == Standing::Foreign {
+        let retention_class = retention_class(snapshot);
+        if retention_class == RetentionClass::Foreign {
             continue;
         }
         // A confirmation stays as long as the snapshot that it confirms.
         let confirmed = snapshot.value(CONFIRMS_TAG);
         own.push((snapshot.id.as_str(), confirmed.unwrap_or(&snapshot.id)));
-        if standing == Standing::Unneeded || confirmed.is_some() || snapshot.is_empty() {
+        if retention_class == RetentionClass::Unneeded || confirmed.is_some() || snapshot.is_empty()
+        {
             continue;
         }
         usable.push(snapshot);
-        if standing == Standing::Good {
+        if retention_class == RetentionClass::Good {
             good.push(snapshot);
         }
     }
@@ -109,7 +110,7 @@ fn kept<'a>(newest_first: &[&'a Snapshot], keep: Retention, now: Timestamp) -> B
     let mut times = newest_first.iter().map(|it| it.retention_time());
     let latest = times.find(|it| *it <= now).unwrap_or(now);
     let mut kept = newest_first.to_vec();
-    kept.retain(|it| latest.since(it.retention_time()) < RECENT);
+    kept.retain(|it| latest.since(it.retention_time()) < KEEP_ALL_PERIOD);
     let mut keep_last_of = |count: u32, period: fn(Date) -> (i16, i16)| {
         let mut last_of_each = newest_first.to_vec();
         last_of_each.dedup_by_key(|it| period(it.date()));
@@ -127,23 +128,23 @@ fn kept<'a>(newest_first: &[&'a Snapshot], keep: Retention, now: Timestamp) -> B
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Standing::{Foreign, Good, Inconsistent, Unneeded};
+    use RetentionClass::{Foreign, Good, Inconsistent, Unneeded};
 
     /// Each copy is named by its month, day and hour in 2030.
-    fn survivors(copies: &[(&str, Standing)], [daily, weekly, monthly]: [u32; 3]) -> String {
+    fn survivors(copies: &[(&str, RetentionClass)], [daily, weekly, monthly]: [u32; 3]) -> String {
         let all = Vec::from_iter(copies.iter().map(|(name, _)| Snapshot {
             id: (*name).to_owned(),
             time: format!("2030-{name}:00:00.5+09:00"),
             ..Snapshot::default()
         }));
-        let standing = |it: &Snapshot| copies.iter().find(|copy| copy.0 == it.id).unwrap().1;
+        let retention_class = |it: &Snapshot| copies.iter().find(|copy| copy.0 == it.id).unwrap().1;
         let keep = Retention {
             daily,
             weekly,
             monthly,
         };
         let now = "2030-06-01T00:00Z".parse::<jiff::Timestamp>().unwrap();
-        let gone = expired(&all, standing, keep, Timestamp(now.as_millisecond()));
+        let gone = expired(&all, retention_class, keep, Timestamp(now.as_millisecond()));
         let left = copies.iter().map(|it| it.0).filter(|it| !gone.contains(it));
         Vec::from_iter(left).join(" ")
     }
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn inconsistent_copies_displace_no_good_one() {
+    fn inconsistent_snapshots_do_not_expire_good_snapshots() {
         let copies = [
             ("01-01T03", Foreign),
             ("03-01T03", Good),

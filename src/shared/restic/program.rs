@@ -24,7 +24,7 @@ const LOCK_RETRIES: u32 = 6;
 const LOCK_RETRY_DELAY: Duration = Duration::from_secs(5);
 const STDERR_LINES_MAX: usize = 12;
 /// The exit status of a backup that lacks some files.
-const INCOMPLETE: i32 = 3;
+const INCOMPLETE_EXIT_STATUS: i32 = 3;
 /// Keeps a command line short, even if nothing could be deleted for years.
 const IDS_PER_COMMAND: usize = 1_000;
 
@@ -60,7 +60,7 @@ pub struct Restic {
 }
 
 /// A process, and the thread that keeps the end of its stderr.
-struct Running {
+struct RunningCommand {
     child: Child,
     stderr: JoinHandle<Stderr>,
 }
@@ -124,16 +124,16 @@ impl Stderr {
                 Err(Error::from_output(text, BackupFault::Denied))
             }
             Some(0) => Ok(()),
-            Some(INCOMPLETE) if self.has_unreadable_file => {
+            Some(INCOMPLETE_EXIT_STATUS) if self.has_unreadable_file => {
                 Err(Error::new(BackupFault::Unreadable, text))
             }
-            Some(INCOMPLETE) if text.contains("no such file or directory") => Ok(()),
+            Some(INCOMPLETE_EXIT_STATUS) if text.contains("no such file or directory") => Ok(()),
             _ => Err(Error::from_output(text, BackupFault::Other)),
         }
     }
 }
 
-impl Running {
+impl RunningCommand {
     fn pid(&self) -> Pid {
         Pid::from_raw(self.child.id().cast_signed())
     }
@@ -160,7 +160,12 @@ impl Restic {
         })
     }
 
-    fn start(&self, arguments: &[&str], stdin: Stdio, stdout: Stdio) -> Result<Running, Error> {
+    fn start(
+        &self,
+        arguments: &[&str],
+        stdin: Stdio,
+        stdout: Stdio,
+    ) -> Result<RunningCommand, Error> {
         let mut command = Command::new("restic");
         command.args(&self.ssh_option).args(arguments);
         command
@@ -176,7 +181,7 @@ impl Restic {
             .map_err(|error| Error::new(BackupFault::NotInstalled, format!("restic: {error}")))?;
         let stream = child.stderr.take().expect("stderr is a pipe");
         let stderr = thread::Builder::new().spawn(move || Stderr::read(stream))?;
-        Ok(Running { child, stderr })
+        Ok(RunningCommand { child, stderr })
     }
 
     /// Runs a command once, and copies its output to `output`.
@@ -216,7 +221,7 @@ impl Restic {
     }
 
     /// Runs a command that should end within seconds.
-    fn contact(&self, arguments: &[&str]) -> Result<(), Error> {
+    fn run_with_timeout(&self, arguments: &[&str]) -> Result<(), Error> {
         let running = self.start(arguments, Stdio::null(), Stdio::null())?;
         let pid = running.pid();
         let (done, waiting) = mpsc::sync_channel::<()>(0);
@@ -237,7 +242,7 @@ impl Restic {
 
     /// Checks that the repository exists and that the password opens it. Writes nothing.
     pub fn open(&self) -> Result<(), Error> {
-        let Err(mut error) = self.contact(&["cat", "config", "--no-lock"]) else {
+        let Err(mut error) = self.run_with_timeout(&["cat", "config", "--no-lock"]) else {
             return Ok(());
         };
         // An old restic cannot read a current repository, and must not create one. Repositories that it can open keep
@@ -263,7 +268,7 @@ impl Restic {
     pub fn open_or_create(&self) -> Result<bool, Error> {
         match self.open() {
             Err(error) if error.fault == BackupFault::Missing => {
-                self.contact(&["init"]).map(|()| true)
+                self.run_with_timeout(&["init"]).map(|()| true)
             }
             other => other.map(|()| false),
         }
@@ -396,7 +401,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn outage_during_a_restore_is_no_damage() {
+    fn outage_during_a_restore_is_not_reported_as_damage() {
         let output = "ignoring error for /a: unexpected HTTP response (500)\n\
                       ignoring error for /a: UtimesNano: no such file or directory\n";
         let lines = Vec::from(Stderr::read(output.as_bytes()).last_lines);

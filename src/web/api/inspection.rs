@@ -3,7 +3,7 @@
 //! Nothing is stored or sent to receivers. A host that is slow, disconnected or too old contributes no results.
 
 use super::Api;
-use crate::{timeouts, unkept};
+use crate::{ephemeral, timeouts};
 use aurora_access::Caller;
 use aurora_base::terminal::escape_line;
 use aurora_model::{AgentId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
@@ -155,9 +155,9 @@ impl Api {
         }
         let mut notes = Vec::new();
         for results in by_job.values() {
-            notes.extend(unkept::note(results, None));
+            notes.extend(ephemeral::note(results, None));
             notes.extend(conflict_note(results));
-            notes.extend(unkept::incomplete_note(results));
+            notes.extend(ephemeral::incomplete_note(results));
             // The remedy for a replaced library is a restart, which a job with a missing program would not survive.
             notes.extend(missing_path_note(results).or_else(|| library_note(results)));
             notes.extend(ports_note(results));
@@ -180,7 +180,7 @@ impl Api {
         let mut tasks = running_services(tables, &next.job);
         if tasks.is_empty() {
             return PlannedFiles {
-                warning: unkept::missed_takeover(tables, next),
+                warning: ephemeral::uncopied_files_warning(tables, next),
                 taken_over: None,
             };
         }
@@ -191,19 +191,22 @@ impl Api {
         let mut sources = Vec::new();
         for (task, found) in &mut results {
             found
-                .unkept
+                .ephemeral_paths
                 .retain(|it| !next.runtime.is_disposable(Path::new(&it.path)));
             if let Some(forecast) = forecast.as_ref().filter(|_| task.instance < count) {
-                let seeded = unkept::take_seeded(found, &forecast.seeded_paths(task, next));
+                let seeded = ephemeral::take_seeded(found, &forecast.seeded_paths(task, next));
                 if !seeded.is_empty() {
                     sources.push(&task.id);
                 }
                 taken_over.extend(seeded);
             }
         }
-        let found = unkept::note(&results, Some((next, count)));
+        let found = ephemeral::note(&results, Some((next, count)));
         let mut texts = Vec::new();
-        for note in found.into_iter().chain(unkept::incomplete_note(&results)) {
+        for note in found
+            .into_iter()
+            .chain(ephemeral::incomplete_note(&results))
+        {
             texts.push(format!(
                 "{}. {}",
                 note.detail.unwrap_or_default(),
@@ -216,7 +219,7 @@ impl Api {
                 let others = if sources.len() > 1 { " and others" } else { "" };
                 format!(
                     "{}, from task {task}{others}",
-                    unkept::describe_all(&taken_over)
+                    ephemeral::describe_all(&taken_over)
                 )
             }),
         }

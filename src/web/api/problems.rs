@@ -67,13 +67,13 @@ fn rehearsal_note() -> api::Problem {
 }
 
 /// Describes the batch jobs whose changes to data have been lost, in the order in which they last ran.
-fn due_notes(tables: &Tables) -> Vec<api::Problem> {
+fn due_batch_job_notes(tables: &Tables) -> Vec<api::Problem> {
     let mut records = Vec::from_iter(tables.stored_records());
-    records.retain(|it| !tables.data_awaiting(it).is_empty());
+    records.retain(|it| !tables.jobs_with_stale_data(it).is_empty());
     records.sort_by_key(|it| it.last_success());
     let mixed = tables.mixed_applications();
     let note = |record: &Arc<JobRecord>| {
-        let owners = tables.data_awaiting(record).into_iter();
+        let owners = tables.jobs_with_stale_data(record).into_iter();
         let job = record.key();
         let owners = health::cluster::list(owners.map(JobKey::name));
         let summary =
@@ -184,7 +184,7 @@ impl Api {
         let mut notes = self.visible_problems(caller, notes).await?;
         notes.extend(inspected);
         notes.extend(drained);
-        notes.extend(due_notes(&self.scheduler.tables()));
+        notes.extend(due_batch_job_notes(&self.scheduler.tables()));
         notes.extend(unfinished_deploy_notes(&self.scheduler.tables()));
         notes.extend(self.host_notes(caller));
         notes.extend(self.public_access_note());

@@ -51,7 +51,7 @@ impl Api {
             let other = command
                 .failure
                 .as_ref()
-                .and_then(|_| restoring_method(&tables, job));
+                .and_then(|_| method_for_undo(&tables, job));
             for method in other.into_iter().chain(["revertJob"]) {
                 match self
                     .access
@@ -184,13 +184,18 @@ impl Api {
         warnings.extend(crate::health::domains::plan_warning(tables, task, count));
         if version.kind() == JobKind::Service && !record.is_idle() {
             warnings.extend(self.plan_files(tables, task, 0, count).await.warning);
-            warnings.extend(self.interruption(tables, &version, count));
+            warnings.extend(self.interruption_warning(tables, &version, count));
         }
         RevertPlan { version, warnings }
     }
 
     /// Describes an update to `version` that stops tasks before their replacements are ready, if that matters.
-    fn interruption(&self, tables: &Tables, version: &JobVersion, count: u32) -> Option<String> {
+    fn interruption_warning(
+        &self,
+        tables: &Tables,
+        version: &JobVersion,
+        count: u32,
+    ) -> Option<String> {
         let request = UpdateRequest {
             config: Arc::clone(&version.job.task),
             instance_count: count,
@@ -216,7 +221,7 @@ fn rejection(reply: Reply) -> Rejection {
 }
 
 /// Returns the method whose permission a job needs besides `revertJob`, to return to its state before its last deploy.
-fn restoring_method(tables: &Tables, job: &JobKey) -> Option<&'static str> {
+fn method_for_undo(tables: &Tables, job: &JobKey) -> Option<&'static str> {
     let record = tables.stored_record(job)?;
     let earlier = record.last_change()?.earlier.as_ref()?;
     match earlier.state {

@@ -129,15 +129,15 @@ fn download(
         restic.snapshots()?,
         options.snapshot.as_deref().unwrap_or_default(),
     );
-    let rivals = lineage::rivals(&snapshots);
-    if id.is_empty() && rivals.len() > 1 {
+    let concurrent_writers = lineage::concurrent_writers(&snapshots);
+    if id.is_empty() && concurrent_writers.len() > 1 {
         let line =
             |it: &&Snapshot| format!("\n  --snapshot {:.8}   {}", it.id, lineage::describe(it));
         return Err(format!(
             "{} clusters have written to this repository at the same time, as when a scheduler returns after it was \
              replaced. The one that began last is the restored one. Repeat the command with the last backup of one:{}",
-            rivals.len(),
-            String::from_iter(rivals.iter().map(line))
+            concurrent_writers.len(),
+            String::from_iter(concurrent_writers.iter().map(line))
         )
         .into());
     }

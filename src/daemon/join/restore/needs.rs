@@ -12,14 +12,14 @@ use std::collections::BTreeSet;
 
 /// The prerequisites of a restore. Each set holds the output lines of one section.
 #[derive(Default)]
-struct Needs {
+struct Prerequisites {
     users: BTreeSet<String>,
     on_host: BTreeSet<String>,
     builds: BTreeSet<String>,
     downloads: BTreeSet<String>,
 }
 
-impl Needs {
+impl Prerequisites {
     fn add(&mut self, config: &TaskConfig) {
         let job = &config.job;
         let runtime = &config.runtime;
@@ -113,7 +113,7 @@ pub(super) fn review(
     options: &RestoreOptions,
     ctx: &mut Context<'_>,
 ) -> Result<()> {
-    let mut needs = Needs::default();
+    let mut needs = Prerequisites::default();
     tables.live_configs().for_each(|it| needs.add(it));
     let users = needs
         .users

@@ -120,7 +120,7 @@ fn caddyfile(settings: &EdgeSettings, files: &mut Files) -> String {
         ('A'..='Z').map(|it| format!("request_header Host {it} {}\n", it.to_ascii_lowercase()));
     include_str!("Caddyfile")
         .replace("%LOWERCASE%", &String::from_iter(lowercase))
-        .replace("%REMOVALS%", &super::headers::removals())
+        .replace("%REMOVALS%", &super::headers::removal_directives())
         .replace("%DIRECTORY%", edge::CONFIG_DIRECTORY)
         .replace("%CERTIFICATES%", &supplied)
         .replace("%ISSUER%", &issuer.join("\n"))

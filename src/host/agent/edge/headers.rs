@@ -4,7 +4,7 @@
 //! A visitor could thus forge one of the edge's headers under another spelling.
 
 /// The edge proxy sets or checks these headers itself, so only their alternative spellings are removed.
-const OWN: [&str; 8] = [
+const EDGE_HEADERS: [&str; 8] = [
     "Content-Length",
     "Content-Type",
     "Transfer-Encoding",
@@ -16,7 +16,7 @@ const OWN: [&str; 8] = [
 ];
 
 /// The headers that are removed in every spelling.
-const FORBIDDEN: [&str; 31] = [
+const FORBIDDEN_HEADERS: [&str; 31] = [
     // Some servers trust these headers instead of those that the edge proxy sets.
     "Client-IP",
     "Forwarded",
@@ -56,15 +56,15 @@ const FORBIDDEN: [&str; 31] = [
 /// The punctuation that APIs use in the names of their own headers.
 const SEPARATORS: [char; 3] = ['-', '_', '.'];
 /// The other punctuation that is valid in a header name. Every header with one of these characters is removed.
-const UNUSUAL: &str = "!#$%&'*+^`|~";
+const FORBIDDEN_CHARACTERS: &str = "!#$%&'*+^`|~";
 
 /// Returns the lines of Caddy's `reverse_proxy` block that remove the unsafe headers.
-pub(super) fn removals() -> String {
-    let mut names = Vec::from_iter(FORBIDDEN.into_iter().flat_map(spellings));
-    for own in OWN {
+pub(super) fn removal_directives() -> String {
+    let mut names = Vec::from_iter(FORBIDDEN_HEADERS.into_iter().flat_map(spellings));
+    for own in EDGE_HEADERS {
         names.extend(spellings(own).into_iter().filter(|it| it != own));
     }
-    names.extend(UNUSUAL.chars().map(|it| format!("*{it}*")));
+    names.extend(FORBIDDEN_CHARACTERS.chars().map(|it| format!("*{it}*")));
     String::from_iter(names.iter().map(|it| format!("header_up \"-{it}\"\n")))
 }
 

@@ -359,7 +359,7 @@ impl Lease<'_> {
         let state = self.cache.state.lock();
         let completed = state.entries.get(&self.key).and_then(|it| it.completed);
         completed.is_some_and(|(at, then)| {
-            clock::now().since(at) < timeouts::FRESH_DOWNLOAD && modified == Some(then)
+            clock::now().since(at) < timeouts::DOWNLOAD_FRESHNESS && modified == Some(then)
         })
     }
 

@@ -23,7 +23,7 @@ const DEFAULT_RANGE: RangeInclusive<u16> = 31_000..=32_000;
 type Sockets = Vec<(SocketAddr, TcpListener)>;
 
 /// The function that opens a socket: [`listen`] or [`hold`].
-type Open = fn(SocketAddr, &[&TcpListener]) -> io::Result<TcpListener>;
+type OpenSocket = fn(SocketAddr, &[&TcpListener]) -> io::Result<TcpListener>;
 
 /// The listeners or placeholders of each port.
 #[derive(Debug, Default)]
@@ -264,7 +264,7 @@ fn bind(
     port: u16,
     is_public: bool,
     replaced: &[(SocketAddr, TcpListener)],
-    open: Open,
+    open: OpenSocket,
 ) -> io::Result<Sockets> {
     let ips: [IpAddr; 2] = if is_public {
         [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_port_is_bound_once_a_socket_that_does_not_listen_is_gone() {
+    fn kept_port_is_bound_once_a_non_listening_socket_is_closed() {
         let address = TcpListener::bind("127.0.0.1:0")
             .unwrap()
             .local_addr()

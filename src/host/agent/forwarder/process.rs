@@ -51,12 +51,12 @@ pub(super) struct Process {
     pub(super) identifies_hosts: bool,
     /// The port on which it accepted links when the agent connected.
     pub(super) link_port: Option<u16>,
-    sent: Option<Sent>,
+    sent: Option<SentState>,
 }
 
 /// The state that was last sent to a forwarder.
 #[derive(PartialEq)]
-struct Sent {
+struct SentState {
     configuration: Configuration,
     listeners: Vec<SocketAddr>,
     placeholders: Vec<SocketAddr>,
@@ -144,7 +144,7 @@ impl Process {
     ) -> io::Result<()> {
         let sockets = listeners.into_iter().flat_map(Listeners::iter);
         let (listening, held): (Vec<_>, Vec<_>) = sockets.partition(|it| is_listening(&it.1));
-        let next = Sent {
+        let next = SentState {
             configuration,
             listeners: listening.iter().map(|it| it.0).collect(),
             placeholders: held.iter().map(|it| it.0).collect(),

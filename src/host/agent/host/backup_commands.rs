@@ -37,7 +37,7 @@ fn is_owner(backup: &Order, other: &Order) -> bool {
 }
 
 /// Whether the task `other` belongs to a job that shares the data directory of the task `backup`.
-fn is_sharer(backup: &Order, other: &Order) -> bool {
+fn shares_directory(backup: &Order, other: &Order) -> bool {
     let mut shared = other.runtime.shared_data();
     other.runtime.temporary.is_none() && shared.any(|it| Some(it) == backup.runtime.backed_up())
 }
@@ -57,7 +57,7 @@ fn find_owner(shared: &Shared, backup: &Order) -> Option<Order> {
                 == (&other.role, &other.environment, other.instance)
         {
             let fits = if wants_sharer {
-                is_sharer(backup, &other) && is_service(&directory)
+                shares_directory(backup, &other) && is_service(&directory)
             } else {
                 is_owner(backup, &other)
             };

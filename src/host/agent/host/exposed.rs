@@ -7,7 +7,7 @@ use aurora_base::sync::Mutex;
 use aurora_executor::os::proc;
 use aurora_executor::readiness;
 use aurora_forwarder::control::Stop;
-use aurora_model::{ExposedPort, JobKey, StopMode, TaskId, TaskReport, TaskState, Visit};
+use aurora_model::{ExposedPort, JobKey, ProbeResult, StopMode, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::order::Order;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ pub(crate) struct ExposedTask {
     pub(crate) is_withdrawn: bool,
     /// The task's ports whose readiness probe has succeeded on `::1`.
     pub(crate) ipv6_ports: Vec<u16>,
-    pub(crate) visit: Option<Visit>,
+    pub(crate) probe_result: Option<ProbeResult>,
     pub(crate) is_private: bool,
     /// Whether it runs in an image without an engine.
     pub(crate) has_own_image: bool,
@@ -54,7 +54,7 @@ struct State {
     /// The tasks that may finish their transfers, each with the time until which its kill is delayed.
     transferring: BTreeMap<TaskId, Option<Instant>>,
     /// Whether all tasks are being stopped, so that none can wait for its transfers.
-    is_hurried: bool,
+    is_stopping_all: bool,
     version: u64,
     /// The version that the firewall and the forwarder have; `None` without a supervisor.
     applied: Option<u64>,
@@ -174,7 +174,7 @@ impl ExposedTasks {
     }
 
     pub(crate) fn skip_transfers(&self) {
-        self.0.0.lock().is_hurried = true;
+        self.0.0.lock().is_stopping_all = true;
     }
 
     /// Waits while a task that no longer gets traffic finishes its downloads and uploads. Returns whether the task is
@@ -183,7 +183,10 @@ impl ExposedTasks {
         let unreported = clock::now() + timeouts::TRANSFER_REPORT;
         let end = || {
             let state = self.0.0.lock();
-            let until = state.transferring.get(task).filter(|_| !state.is_hurried)?;
+            let until = state
+                .transferring
+                .get(task)
+                .filter(|_| !state.is_stopping_all)?;
             Some(
                 until
                     .unwrap_or(unreported)
@@ -197,8 +200,8 @@ impl ExposedTasks {
         may_wait
     }
 
-    pub(super) fn visit(&self, task: &TaskId) -> Option<Visit> {
-        self.0.0.lock().tasks.get(task)?.visit
+    pub(super) fn probe_result(&self, task: &TaskId) -> Option<ProbeResult> {
+        self.0.0.lock().tasks.get(task)?.probe_result
     }
 
     /// Reads what a running executor has recorded.
@@ -213,7 +216,7 @@ impl ExposedTasks {
             self.update(task, |it| {
                 it.executor = executor.filter(|_| it.is_private || it.has_own_image);
                 it.ipv6_ports = readiness::ipv6_ports(&file);
-                it.visit = readiness::visit(&file);
+                it.probe_result = readiness::probe_result(&file);
             });
         }
     }

@@ -204,14 +204,14 @@ fn take_excess(
 /// Returns the free percentage of the disk's space or inodes, whichever is lower, or 100 if it is unknown.
 fn free_percent(directory: &Path) -> f64 {
     let disk = disk_space(directory).unwrap_or_default();
-    let free = disk.scarcest_bytes() as f64;
+    let free = disk.effective_free_bytes() as f64;
     let all = disk.total_bytes as f64;
     if all > 0.0 { free / all * 100.0 } else { 100.0 }
 }
 
 /// Whether builds must make room. A rollback needs them, so a large disk keeps them below its headroom.
 fn is_space_low(directory: &Path, headroom: f64) -> bool {
-    let free_bytes = disk_space(directory).map(|it| it.scarcest_bytes());
+    let free_bytes = disk_space(directory).map(|it| it.effective_free_bytes());
     free_percent(directory) < headroom && free_bytes.is_some_and(|it| it < DISK_LOW_BYTES)
 }
 

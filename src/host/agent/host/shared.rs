@@ -304,7 +304,7 @@ impl Shared {
                 self.exposed.note_report(report);
                 entry.report = TaskReport {
                     has_data: entry.report.has_data,
-                    visit: self.exposed.visit(&report.task),
+                    probe_result: self.exposed.probe_result(&report.task),
                     ..report.clone()
                 };
             }
@@ -329,7 +329,11 @@ impl Shared {
             return;
         };
         let shared = Arc::clone(self);
-        let discard = move || shared.data.discard_own(&order, &|it| shared.is_alive(it));
+        let discard = move || {
+            shared
+                .data
+                .discard_staged(&order, &|it| shared.is_alive(it))
+        };
         let retry = async move {
             // A server that was loading a dump may still be stopping.
             while rt::unblock(discard.clone()).await {
@@ -347,7 +351,7 @@ impl Shared {
             report.message = Some(reason.to_owned());
         }
         self.add_data(&mut report);
-        report.visit = self.exposed.visit(&report.task);
+        report.probe_result = self.exposed.probe_result(&report.task);
         report.has_port_conflict = report.state == TaskState::Lost
             && self.with(&report.task, |entry| entry.has_port_conflict) == Some(true);
         let is_build = self.with(&report.task, |entry| self.builds.contains(&entry.directory));

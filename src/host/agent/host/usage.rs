@@ -82,7 +82,7 @@ impl UsageTracker {
         let Some(tracked) = tasks.get_mut(task) else {
             return false;
         };
-        let first = (clock::now() + timeouts::FIRST_DATABASE_SEARCH, None);
+        let first = (clock::now() + timeouts::FIRST_DATABASE_SEARCH_DELAY, None);
         let (at, cpu_time) = *tracked.next_search.get_or_insert(first);
         clock::now() >= at && tracked.reading.map(|it| it.cpu_time) != cpu_time
     }

@@ -102,5 +102,5 @@ fn largest_task(shared: &Shared, disk: &DiskSpace) -> Option<TaskFiles> {
     // Do not report a small task, even if it is the largest.
     tasks
         .max_by_key(size)
-        .filter(|it| size(it) > disk.low_bytes() / 2)
+        .filter(|it| size(it) > disk.low_threshold_bytes() / 2)
 }

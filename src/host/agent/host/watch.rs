@@ -179,7 +179,7 @@ impl Watch {
 
     /// Waits for the scheduler to resend the secrets, which it does when the agent connects.
     async fn await_resent_secrets(&mut self) {
-        let deadline = clock::now() + timeouts::RESENT_SECRETS;
+        let deadline = clock::now() + timeouts::SECRETS_RESEND_WAIT;
         let task = &self.task;
         while task.killed_at().is_none() && clock::now() < deadline {
             let resent = task.shared.with(&task.id, |it| it.resent_secrets.take());

@@ -34,7 +34,7 @@ pub(super) struct Saved {
 }
 
 /// The state of a directory when its databases were copied.
-struct Start {
+struct InitialState {
     /// The directory's files, without the databases that were copied and their journals.
     survey: Survey,
     has_copies: bool,
@@ -171,7 +171,7 @@ impl<'a> Passes<'a> {
     }
 
     /// Replaces the copies of the databases, and the list of the files that restic leaves out.
-    fn copy_databases(&mut self) -> Result<Start, Error> {
+    fn copy_databases(&mut self) -> Result<InitialState, Error> {
         remove_tree(Path::new(DATABASES))?;
         let root = Path::new(&self.subject.path);
         let mut survey = Survey::of(root);
@@ -187,7 +187,7 @@ impl<'a> Passes<'a> {
                     has_copies = true;
                     for ending in [""].into_iter().chain(SQLITE_JOURNALS) {
                         exclusions += &format!("{pattern}{ending}\n");
-                        survey.files.remove(&sqlite::with_ending(database, ending));
+                        survey.files.remove(&sqlite::with_suffix(database, ending));
                     }
                 }
                 Err(error) => {
@@ -200,14 +200,14 @@ impl<'a> Passes<'a> {
             }
         }
         fs::write(EXCLUSIONS, exclusions)?;
-        Ok(Start { survey, has_copies })
+        Ok(InitialState { survey, has_copies })
     }
 
     /// Returns the pattern that excludes the original. `total_bytes` counts the size of all copies.
     fn copy_database(&self, database: &Path, total_bytes: &mut u64) -> io::Result<String> {
         let pattern =
             pattern(database).ok_or_else(|| io::Error::other("restic cannot match its name"))?;
-        let log = sqlite::with_ending(database, "-wal").metadata();
+        let log = sqlite::with_suffix(database, "-wal").metadata();
         let bytes = database.metadata()?.len() + log.map_or(0, |it| it.len());
         let disk = statvfs(SCRATCH)?;
         let size = disk.f_blocks * disk.f_frsize;
@@ -232,7 +232,7 @@ impl<'a> Passes<'a> {
         Ok(pattern)
     }
 
-    fn pass(&mut self, start: &Start, options: &[&str]) -> Result<Snapshot, Error> {
+    fn pass(&mut self, start: &InitialState, options: &[&str]) -> Result<Snapshot, Error> {
         let size = format!("--tag={SIZE_TAG}={}", start.survey.bytes);
         let mut arguments = vec!["backup", "--quiet", &self.subject.path];
         arguments.extend(start.has_copies.then_some(DATABASES));

@@ -7,9 +7,9 @@ use std::os::unix::fs::{FileExt, MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
 /// The user and group ID of the job's role in the backup's user namespace.
-const ROLE: u32 = 0;
+const ROLE_ID: u32 = 0;
 /// The ID that the backup's user namespace shows for any host user or group that is not mapped.
-const UNRELATED: u32 = 65_534;
+const UNMAPPED_ID: u32 = 65_534;
 /// Smaller files are not searched for holes.
 const SPARSE_BYTES_MIN: u64 = 1 << 20;
 const HOLE_BYTES: usize = 64 << 10;
@@ -18,12 +18,13 @@ const HOLE_BYTES: usize = 64 << 10;
 /// are any.
 pub(super) fn run(root: &Path, makes_holes: bool) -> io::Result<Option<(u64, PathBuf)>> {
     // In a directory that belongs to an image's user, ID 65534 is the image's own `nobody`, and must stay.
-    let adopts = root.metadata()?.uid() == ROLE;
+    let adopts = root.metadata()?.uid() == ROLE_ID;
     let mut pending = vec![root.to_owned()];
     let mut adopted = None;
     while let Some(path) = pending.pop() {
         let found = path.symlink_metadata()?;
-        let [uid, gid] = [found.uid(), found.gid()].map(|it| (it == UNRELATED).then_some(ROLE));
+        let [uid, gid] =
+            [found.uid(), found.gid()].map(|it| (it == UNMAPPED_ID).then_some(ROLE_ID));
         if adopts && uid.or(gid).is_some() {
             lchown(&path, uid, gid)?;
             let name = || Path::new(".").join(path.strip_prefix(root).unwrap_or(&path));

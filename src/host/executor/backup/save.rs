@@ -6,7 +6,7 @@ use super::{DUMP, EXCHANGE, RESULT, Subject, command, say};
 use aurora_base::clock;
 use aurora_base::tagged::Encoder;
 use aurora_model::{BackupFault, BackupRecord};
-use aurora_restic::{DATA_TAG, Error, ROUND_TAG, Restic, Snapshot, Standing};
+use aurora_restic::{DATA_TAG, Error, ROUND_TAG, Restic, RetentionClass, Snapshot};
 use std::fs;
 use std::path::Path;
 
@@ -108,7 +108,7 @@ impl<'a> Run<'a> {
         let checked_at = record.checked_at;
         match self
             .restic
-            .maintain(backup.keep, |it| self.standing(it), record)
+            .maintain(backup.keep, |it| self.retention_class(it), record)
         {
             // A failed task would be retried, and each attempt would download the whole repository.
             Err(error) if record.is_damaged() => say(&format!("Failed: {error}")),
@@ -124,19 +124,19 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn standing(&self, snapshot: &Snapshot) -> Standing {
+    fn retention_class(&self, snapshot: &Snapshot) -> RetentionClass {
         // Delete no snapshots while the directory has no identity, as between `--accept` and the job's next start.
         if self.subject.claim.id == 0 || !self.subject.is_own(snapshot) {
-            return Standing::Foreign;
+            return RetentionClass::Foreign;
         }
         match self.subject.describe(snapshot) {
             // This is the first pass of some run, possibly of an interrupted run.
-            None => Standing::Unneeded,
-            Some(copy) if self.superseded.contains(&copy.id) => Standing::Unneeded,
+            None => RetentionClass::Unneeded,
+            Some(copy) if self.superseded.contains(&copy.id) => RetentionClass::Unneeded,
             Some(copy) if copy.is_consistent || self.subject.backup.allows_changes => {
-                Standing::Good
+                RetentionClass::Good
             }
-            Some(_) => Standing::Inconsistent,
+            Some(_) => RetentionClass::Inconsistent,
         }
     }
 }

@@ -18,9 +18,9 @@ use std::thread;
 use std::time::Duration;
 
 /// The start and the length of the byte ranges that SQLite locks.
-const PENDING: (i64, i64) = (1 << 30, 1);
-const RESERVED: (i64, i64) = (PENDING.0 + 1, 1);
-const SHARED: (i64, i64) = (PENDING.0 + 2, 510);
+const PENDING_LOCK: (i64, i64) = (1 << 30, 1);
+const RESERVED_LOCK: (i64, i64) = (PENDING_LOCK.0 + 1, 1);
+const SHARED_LOCK: (i64, i64) = (PENDING_LOCK.0 + 2, 510);
 /// How long a database may stay locked.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(5);
@@ -29,7 +29,7 @@ const ATTEMPTS: u32 = 3;
 const ATTEMPT_DELAY: Duration = Duration::from_millis(300);
 
 /// The file name of an incomplete copy. The name needs no quoting.
-const PARTIAL: &str = "partial.sqlite";
+const PARTIAL_COPY: &str = "partial.sqlite";
 /// Without a transaction, `.backup` would start over after each write.
 const SHELL_COMMANDS: [&str; 4] = [
     ".timeout 20000",
@@ -44,7 +44,7 @@ original.backup(copy)
 copy.close()";
 
 /// Returns the path of a file beside a database, such as its log.
-pub(super) fn with_ending(database: &Path, ending: &str) -> PathBuf {
+pub(super) fn with_suffix(database: &Path, ending: &str) -> PathBuf {
     let mut path = database.as_os_str().to_owned();
     path.push(ending);
     path.into()
@@ -62,7 +62,7 @@ fn range(kind: i32, (start, length): (i64, i64)) -> flock {
 
 /// Tries to lock a byte range. Returns whether another process holds a conflicting lock. The lock lasts until `file` is
 /// closed.
-fn is_refused(file: &File, kind: i32, bytes: (i64, i64)) -> io::Result<bool> {
+fn has_lock_conflict(file: &File, kind: i32, bytes: (i64, i64)) -> io::Result<bool> {
     match fcntl(file, FcntlArg::F_OFD_SETLK(&range(kind, bytes))) {
         Ok(_) => Ok(false),
         Err(Errno::EAGAIN | Errno::EACCES) => Ok(true),
@@ -74,8 +74,9 @@ fn is_refused(file: &File, kind: i32, bytes: (i64, i64)) -> io::Result<bool> {
 fn lock_shared(file: &File) -> io::Result<()> {
     let deadline = clock::now() + LOCK_TIMEOUT;
     while clock::now() < deadline {
-        let is_busy = is_refused(file, F_RDLCK, PENDING)? || is_refused(file, F_RDLCK, SHARED)?;
-        is_refused(file, F_UNLCK, PENDING)?;
+        let is_busy = has_lock_conflict(file, F_RDLCK, PENDING_LOCK)?
+            || has_lock_conflict(file, F_RDLCK, SHARED_LOCK)?;
+        has_lock_conflict(file, F_UNLCK, PENDING_LOCK)?;
         if !is_busy {
             return Ok(());
         }
@@ -90,7 +91,7 @@ fn lock_shared(file: &File) -> io::Result<()> {
 /// Whether a crash has left a transaction that only the journal can roll back.
 fn has_hot_journal(file: &File, path: &Path) -> io::Result<bool> {
     let mut first = [0];
-    let journal = open(&with_ending(path, "-journal"));
+    let journal = open(&with_suffix(path, "-journal"));
     if journal
         .and_then(|mut it| it.read_exact(&mut first))
         .is_err()
@@ -98,7 +99,7 @@ fn has_hot_journal(file: &File, path: &Path) -> io::Result<bool> {
     {
         return Ok(false);
     }
-    let mut writer = range(F_RDLCK, RESERVED);
+    let mut writer = range(F_RDLCK, RESERVED_LOCK);
     fcntl(file, FcntlArg::F_OFD_GETLK(&mut writer))?;
     Ok(i32::from(writer.l_type) == F_UNLCK)
 }
@@ -126,7 +127,7 @@ impl<'a> Copier<'a> {
     /// The error is a clause that says why the database was not copied.
     pub(super) fn copy(&self, path: &Path, copy: &Path) -> io::Result<()> {
         let found = path.symlink_metadata()?;
-        let partial = self.scratch.join(PARTIAL);
+        let partial = self.scratch.join(PARTIAL_COPY);
         let mut result = self.attempt(path);
         for _ in 1..ATTEMPTS {
             if result
@@ -150,11 +151,11 @@ impl<'a> Copier<'a> {
         fs::rename(partial, copy)
     }
 
-    /// Makes one attempt to copy the database to [`PARTIAL`].
+    /// Makes one attempt to copy the database to [`PARTIAL_COPY`].
     fn attempt(&self, path: &Path) -> io::Result<()> {
         let mut file = open(path)?;
-        let log = with_ending(path, "-wal");
-        let mut partial = File::create(self.scratch.join(PARTIAL))?;
+        let log = with_suffix(path, "-wal");
+        let mut partial = File::create(self.scratch.join(PARTIAL_COPY))?;
         lock_shared(&file)?;
         // The lock prevents the removal of a write-ahead log. If no log exists after the copy, no write went through a
         // log.
@@ -224,7 +225,7 @@ os._exit(0)";
 assert sqlite3.connect('copy').execute('SELECT * FROM a').fetchall() == [(42,)]";
 
     #[test]
-    fn python_stands_in_for_the_shell_and_a_missing_program_is_named() {
+    fn backup_falls_back_to_python_and_reports_a_missing_program() {
         let scratch = tempfile::tempdir().unwrap();
         let python = |script| {
             let mut command = Command::new("python3");

@@ -21,7 +21,7 @@ pub(super) struct Survey {
     /// The paths of the SQLite databases.
     pub(super) databases: Vec<PathBuf>,
     pub(super) bytes: u64,
-    began: Timestamp,
+    started_at: Timestamp,
 }
 
 impl Survey {
@@ -29,7 +29,7 @@ impl Survey {
     pub(super) fn of(root: &Path) -> Self {
         let mut survey = Self::default();
         let mut pending = vec![root.to_owned()];
-        survey.began = clock::wall();
+        survey.started_at = clock::wall();
         while let Some(directory) = pending.pop() {
             for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
                 let (path, Ok(found)) = (entry.path(), entry.metadata()) else {
@@ -55,7 +55,7 @@ impl Survey {
     pub(super) fn is_outdated(&self) -> bool {
         let is_old = |found: Metadata| {
             let changed = Timestamp(found.ctime() * 1_000 + found.ctime_nsec() / 1_000_000);
-            changed + FILE_CLOCK_TICK < self.began
+            changed + FILE_CLOCK_TICK < self.started_at
         };
         !self
             .files

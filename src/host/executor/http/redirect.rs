@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn visit_follows_redirects_to_the_domains_of_the_site() {
+    fn probe_follows_redirects_to_the_domains_of_the_site() {
         let domains = ["a.example".to_owned(), "www.a.example".to_owned()];
         let follow = |domain: Option<&str>, location| {
             let path = "/a/b".to_owned();

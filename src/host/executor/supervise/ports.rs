@@ -23,7 +23,7 @@ struct Port {
     /// The status that the latest probe got, if any.
     status: Option<u16>,
     /// The failure, if any, of the latest probe that got a status other than [`RATE_LIMITED`].
-    failed_answer: Option<String>,
+    last_failure: Option<String>,
     /// Since when every probe has failed with status 500.
     errors_since: Option<Instant>,
 }
@@ -80,7 +80,7 @@ impl PortChecks {
 
     /// Records the status of a probe, and returns its failure. A rate-limited probe is inconclusive, so it repeats the
     /// result of the last other status.
-    pub(super) fn weigh(
+    pub(super) fn record_status(
         &mut self,
         now: Instant,
         index: usize,
@@ -92,7 +92,7 @@ impl PortChecks {
         };
         port.status = status;
         if status == Some(RATE_LIMITED) {
-            return failure.or_else(|| port.failed_answer.clone());
+            return failure.or_else(|| port.last_failure.clone());
         }
         if status == Some(500) && failure.is_some() {
             port.errors_since.get_or_insert(now);
@@ -100,7 +100,7 @@ impl PortChecks {
             port.errors_since = None;
         }
         if status.is_some() {
-            port.failed_answer.clone_from(&failure);
+            port.last_failure.clone_from(&failure);
         }
         failure
     }
@@ -142,11 +142,14 @@ impl PortChecks {
     pub(super) fn startup_deadline(&self) -> Option<Instant> {
         let is_waiting = !self.ports.iter().all(Port::is_ready);
         let timeout = self.started.filter(|_| is_waiting)? + self.timeout;
-        Some(self.errors_deadline().map_or(timeout, |it| it.min(timeout)))
+        Some(
+            self.server_errors_deadline()
+                .map_or(timeout, |it| it.min(timeout)),
+        )
     }
 
     /// Returns when to stop waiting for a status other than 500, if visitors are waiting for this task.
-    fn errors_deadline(&self) -> Option<Instant> {
+    fn server_errors_deadline(&self) -> Option<Instant> {
         let since = self.ports.iter().filter_map(|port| port.errors_since).min();
         Some(since.filter(|_| self.is_outage)? + timeouts::HOME_PAGE_ERRORS_MAX)
     }
@@ -154,7 +157,7 @@ impl PortChecks {
     /// The message of a task that missed [`PortChecks::startup_deadline`].
     pub(super) fn timeout_message(&self) -> String {
         let failure = self.failure().unwrap_or_default();
-        if self.errors_deadline() == self.startup_deadline() {
+        if self.server_errors_deadline() == self.startup_deadline() {
             return format!(
                 "Task did not become ready: it answered status 500 for {:?} while no instance was serving. A \
                  program that is still starting must answer 503. {failure}",

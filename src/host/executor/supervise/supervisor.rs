@@ -287,7 +287,7 @@ impl Supervisor {
     }
 
     /// Returns the result to pass to [`Self::handle_checked`] for a probe that got this HTTP status.
-    pub(crate) fn weigh_probe(
+    pub(crate) fn record_probe_status(
         &mut self,
         now: Instant,
         check: CheckId,
@@ -295,7 +295,7 @@ impl Supervisor {
         failure: Option<String>,
     ) -> Option<String> {
         match check.0.checked_sub(self.definition().checks.len()) {
-            Some(port) => self.ports.weigh(now, port, status, failure),
+            Some(port) => self.ports.record_status(now, port, status, failure),
             None => failure,
         }
     }

@@ -43,7 +43,7 @@ pub(super) fn install(order: &Order, directory: &Path) -> io::Result<()> {
     }
     let sandbox = directory.join(paths::SANDBOX);
     for path in task_paths(order, directory)? {
-        let ends = as_user(user, || open_ends(&sandbox, fixed, &path));
+        let ends = as_user(user, || open_source_and_mount_point(&sandbox, fixed, &path));
         if let Some((source, target)) = ends.map_err(named(&path))? {
             RootSpec::bind(source, target).map_err(named(&path))?;
         }
@@ -90,7 +90,11 @@ fn task_paths(order: &Order, directory: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Opens a path in the sandbox, and its mount point. Returns `None` if the sandbox lacks the path, or if the mount
 /// would hide a file of the program.
-fn open_ends(sandbox: &Path, fixed: &Path, path: &Path) -> io::Result<Option<(OwnedFd, OwnedFd)>> {
+fn open_source_and_mount_point(
+    sandbox: &Path,
+    fixed: &Path,
+    path: &Path,
+) -> io::Result<Option<(OwnedFd, OwnedFd)>> {
     // A file with a secret is a symlink into memory.
     let Some(source) = Root::system()?
         .open(&sandbox.join(path), OFlags::PATH)

@@ -414,7 +414,7 @@ fn each_request_is_counted_once_by_how_it_ends() {
 }
 
 #[test]
-fn host_of_a_stopping_task_tells_the_transfers_of_other_hosts_from_their_streams() {
+fn host_of_a_stopping_task_distinguishes_remote_transfers_from_streams() {
     let Hosts {
         mut near,
         mut far,
@@ -451,7 +451,7 @@ fn host_of_a_stopping_task_tells_the_transfers_of_other_hosts_from_their_streams
 }
 
 #[test]
-fn task_that_makes_way_for_its_replacement_loses_only_its_streams() {
+fn task_that_stops_before_its_replacement_loses_only_its_streams() {
     const EVENTS: &str = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n";
     const UPGRADE: &str = "HTTP/1.1 101 Switching Protocols\r\n\r\n";
     const HTTP_2: &str = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

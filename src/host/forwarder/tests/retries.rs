@@ -58,7 +58,7 @@ fn safe_request_of_a_dead_worker_is_repeated_once() {
 }
 
 #[test]
-fn request_that_killed_its_task_reaches_no_other() {
+fn request_that_crashed_its_task_is_not_sent_to_another_task() {
     for is_linked in [false, true] {
         let mut hosts = Hosts::new(true);
         let other = Server::new();
@@ -87,7 +87,7 @@ fn request_that_killed_its_task_reaches_no_other() {
 }
 
 #[test]
-fn request_that_crossed_the_close_of_its_backend_is_retried() {
+fn request_that_races_with_the_close_of_its_backend_is_retried() {
     locally_and_linked(true, |forwarder, server| {
         let client = forwarder.connect();
         send(&client, GET);

@@ -127,7 +127,7 @@ fn remove(
         for name in selected.filter(|name| names.is_empty() || names.contains(*name)) {
             check_unused(step, &old, name, false)?;
             is_found = true;
-            crate::versions::follow_data_removal(step, &old, name);
+            crate::versions::handle_data_removal(step, &old, name);
             if forget {
                 pin.directories.remove(name);
             } else {
@@ -175,7 +175,7 @@ pub(super) fn moved(old: &DataPin, agent: &AgentId, host: &str) -> DataPin {
 
 /// Forgets the directories of a lost agent that nobody will restore: those with `backup=False`, and those that were
 /// replaced.
-pub(crate) fn forget_expendable(step: &mut Step<'_>, agent: &AgentId) {
+pub(crate) fn forget_unrestorable(step: &mut Step<'_>, agent: &AgentId) {
     for old in Vec::from_iter(step.tables.data().on_agent(agent).cloned()) {
         let record = step.tables.job_record(&old.job);
         let is_expendable = |name: &String| {

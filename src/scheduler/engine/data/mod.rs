@@ -20,7 +20,7 @@ pub(crate) mod rounds;
 pub(crate) mod seed;
 pub(crate) mod survey;
 
-pub(crate) use commands::{check_one_per_host, forget_expendable, move_pins, run};
+pub(crate) use commands::{check_one_per_host, forget_unrestorable, move_pins, run};
 pub use placement::{awaits_shared, check_shared};
 pub(crate) use placement::{
     claims, existing, issue, matches_pin, needs_creation, pin, pinned_among, pinned_host,
@@ -50,7 +50,7 @@ fn store(step: &mut Step<'_>, mut pin: DataPin) {
 }
 
 /// Records the application of a job that is being removed, so that no other application adopts the job's data.
-pub(crate) fn follow_removal(step: &mut Step<'_>, record: &JobRecord) {
+pub(crate) fn handle_job_removal(step: &mut Step<'_>, record: &JobRecord) {
     if let Some(application) = record.application()
         && step.context.level >= EarlierState::LEVEL
     {

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Returns the backup jobs in the application of `job`, including `job`.
-fn jobs_beside<'t>(tables: &'t Tables, job: &JobKey) -> Vec<&'t CronJob> {
+fn application_backup_jobs<'t>(tables: &'t Tables, job: &JobKey) -> Vec<&'t CronJob> {
     let application = |key: &JobKey| Some(&tables.stored_record(key)?.application()?.name);
     let mut jobs = Vec::new();
     for cron in tables.cron_jobs() {
@@ -30,7 +30,7 @@ fn jobs_beside<'t>(tables: &'t Tables, job: &JobKey) -> Vec<&'t CronJob> {
 /// Returns the runs of the round with the time `at`.
 fn runs_of<'t>(tables: &'t Tables, job: &JobKey, at: Timestamp) -> Vec<(&'t CronJob, &'t CronRun)> {
     let mut runs = Vec::new();
-    for cron in jobs_beside(tables, job) {
+    for cron in application_backup_jobs(tables, job) {
         let own = cron.runs.iter().filter(|it| it.at == at);
         runs.extend(own.map(|it| (cron, it)));
     }
@@ -52,17 +52,17 @@ pub(crate) fn start_of(tables: &Tables, job: &JobKey) -> Option<Timestamp> {
 
 /// What a backup job saves. A round runs its backups in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Content {
+enum BackupContent {
     Dump,
     /// Files among which the job's last run found an SQLite database.
     Sqlite,
     Files,
 }
 
-fn content_of(tables: &Tables, cron: &CronJob) -> Content {
+fn content_of(tables: &Tables, cron: &CronJob) -> BackupContent {
     let runtime = &cron.job.task.runtime;
     if runtime.backup.iter().any(|it| it.makes_dump()) {
-        return Content::Dump;
+        return BackupContent::Dump;
     }
     if let Some((owner, name)) = runtime.backed_up()
         && let Some(owner) = cron.job.key.sibling(owner)
@@ -71,9 +71,9 @@ fn content_of(tables: &Tables, cron: &CronJob) -> Content {
             .of_job(&owner)
             .any(|pin| pin.claims.get(name).is_some_and(|it| it.backup.has_sqlite))
     {
-        return Content::Sqlite;
+        return BackupContent::Sqlite;
     }
-    Content::Files
+    BackupContent::Files
 }
 
 /// Returns the active tasks that must run before the tasks of `job` in its backup round.
@@ -94,7 +94,7 @@ pub(super) fn preceding_tasks<'t>(tables: &'t Tables, job: &JobKey) -> Vec<&'t A
 
 /// Once the last run of a round has ended, saves the directories again that were saved out of order. That happens if a
 /// database was not known to be one, or if its backup had to be retried.
-pub(crate) fn follow_end(step: &mut Step<'_>, job: &JobKey, at: Timestamp) {
+pub(crate) fn handle_run_end(step: &mut Step<'_>, job: &JobKey, at: Timestamp) {
     let tables = step.tables.clone();
     let runs = runs_of(&tables, job, at);
     if runs.iter().any(|(_, it)| it.outcome.is_open()) {
@@ -115,7 +115,7 @@ pub(crate) fn follow_end(step: &mut Step<'_>, job: &JobKey, at: Timestamp) {
         let is_first_run = runs.iter().filter(|it| it.0.job.key == *key).count() == 1;
         if is_first_run
             && cron.runs.last() == Some(run)
-            && let Some(began) = cron_runs::first_success_began(step, key, run)
+            && let Some(began) = cron_runs::first_success_start(step, key, run)
             && saved
                 .iter()
                 .any(|(other, ended)| *other < content && *ended > began)

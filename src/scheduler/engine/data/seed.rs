@@ -21,7 +21,7 @@ pub fn can_seed(old: &TaskConfig, new: &TaskConfig) -> bool {
 
 /// Whether an instance without a pin stays on the host of its old task, regardless of that host's free resources.
 /// `None` is a host that is not connected.
-fn stays_on(host: Option<&AgentHost>, config: &TaskConfig) -> bool {
+fn stays_on_old_host(host: Option<&AgentHost>, config: &TaskConfig) -> bool {
     // A job that shares another job's data must run on the host of that data.
     if config.runtime.shared_data().next().is_some() {
         return false;
@@ -39,7 +39,7 @@ pub(crate) fn planned_paths<'c>(
     next: &'c TaskConfig,
 ) -> Vec<&'c DataLink> {
     let pin = tables.pin_for(next, task.instance);
-    let stays = pin.map_or(stays_on(Some(host), next), |it| {
+    let stays = pin.map_or(stays_on_old_host(Some(host), next), |it| {
         super::matches_pin(host, it)
     });
     if !stays || !can_seed(&task.config, next) {
@@ -62,7 +62,10 @@ fn new_paths<'c>(tables: &Tables, next: &'c TaskConfig, instance: u32) -> Vec<&'
 
 /// Returns the last task that ran, if a deployed service gets new data while it is not running. That task's files could
 /// otherwise have been copied into the data.
-pub fn missed_task<'t>(tables: &'t Tables, next: &TaskConfig) -> Option<&'t ScheduledTask> {
+pub fn last_task_not_copied<'t>(
+    tables: &'t Tables,
+    next: &TaskConfig,
+) -> Option<&'t ScheduledTask> {
     tables.job_record(&next.job)?;
     let earlier = tables
         .tasks_of_job(&next.job)
@@ -116,7 +119,7 @@ impl Engine {
             .host
             .as_ref()
             .filter(|it| self.head.host(it).is_some())?;
-        if !stays_on(self.leader.hosts.get(agent), &task.config) {
+        if !stays_on_old_host(self.leader.hosts.get(agent), &task.config) {
             return None;
         }
         Some(DataPin::new(

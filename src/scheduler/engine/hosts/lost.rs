@@ -30,7 +30,7 @@ fn forget(step: &mut Step<'_>, is_lost: impl Fn(&AgentId) -> bool) {
     let mut agents = BTreeSet::from_iter(tables.loaded_agents());
     agents.extend(tables.data().iter().map(|it| &it.agent));
     for agent in agents.into_iter().filter(|it| is_lost(it)) {
-        data::forget_expendable(step, agent);
+        data::forget_unrestorable(step, agent);
         for task in tables
             .tasks_on_agent(agent)
             .filter(|it| it.status.is_assigned())

@@ -122,7 +122,7 @@ pub(crate) fn remove(step: &mut Step<'_>, removal: &HostRemoval) -> Result<Reply
     }
     for pin in &found.pins {
         for name in pin.directories.keys() {
-            crate::versions::follow_data_removal(step, pin, name);
+            crate::versions::handle_data_removal(step, pin, name);
         }
         let (job, instance) = pin.key();
         step.apply(Op::RemoveDataPin { job, instance });

@@ -196,7 +196,7 @@ pub(crate) fn close(step: &mut Step<'_>, cron: &CronJob) {
     if cron.job.task.runtime.backup.is_some()
         && let Some(run) = cron.open_runs().last()
     {
-        crate::data::rounds::follow_end(step, &cron.job.key, run.at);
+        crate::data::rounds::handle_run_end(step, &cron.job.key, run.at);
     }
 }
 
@@ -231,7 +231,7 @@ fn finished(step: &Step<'_>, job: &JobKey, started: Timestamp) -> u32 {
 }
 
 /// Returns the earliest time at which a successful task of an ended run was assigned to a host.
-pub(crate) fn first_success_began(
+pub(crate) fn first_success_start(
     step: &Step<'_>,
     job: &JobKey,
     run: &CronRun,

@@ -113,7 +113,7 @@ pub fn check_port_conflicts(
             Claim::Domain(name) => {
                 is_sibling
                     && (hands_over(&other.job)
-                        || is_half_moved(tables, &config.job, &other.job, name))
+                        || is_domain_move_unfinished(tables, &config.job, &other.job, name))
             }
             Claim::Port(_) => false,
         };
@@ -135,7 +135,12 @@ pub fn check_port_conflicts(
 
 /// Whether two jobs of an application both have the domain, because its move was interrupted or undone. Both jobs must
 /// stay operable.
-fn is_half_moved(tables: &Tables, job: &JobKey, other: &JobKey, domain: &String) -> bool {
+fn is_domain_move_unfinished(
+    tables: &Tables,
+    job: &JobKey,
+    other: &JobKey,
+    domain: &String,
+) -> bool {
     let (Some(own), Some(other)) = (tables.stored_record(job), tables.stored_record(other)) else {
         return false;
     };

@@ -339,7 +339,7 @@ impl Engine {
             group.waits_for_hosts = search.waits_for_hosts;
         }
         if search.waits_for_hosts {
-            let delay = timeouts::HOST_RETURN_POLL_INTERVAL;
+            let delay = timeouts::HOST_BOOT_POLL_INTERVAL;
             self.leader.pending.postpone(now.mono, id, delay);
         }
         self.apply_step(now, done);

@@ -82,7 +82,7 @@ pub(super) fn waits_for_hosts(room: &Room<'_>, task: &ScheduledTask) -> bool {
     if !task.config.is_service || !room.options.offer_order.is_empty() {
         return false;
     }
-    if task.is_secondary || !follows_shutdown(tables, task) {
+    if task.is_secondary || !follows_host_shutdown(tables, task) {
         return false;
     }
     let is_up = |agent: &AgentId| hosts.get(agent).is_some_and(is_in_service);
@@ -93,8 +93,9 @@ pub(super) fn waits_for_hosts(room: &Room<'_>, task: &ScheduledTask) -> bool {
         }
         let mut events = other.events.iter();
         let assigned = events.find(|it| it.status == ScheduleStatus::Assigned);
-        let is_new = assigned.is_some_and(|it| room.now.wall.since(it.at) < timeouts::HOST_RETURN);
-        if !is_new || !follows_shutdown(tables, other) {
+        let is_new =
+            assigned.is_some_and(|it| room.now.wall.since(it.at) < timeouts::HOST_BOOT_WAIT);
+        if !is_new || !follows_host_shutdown(tables, other) {
             return false;
         }
         has_started = true;
@@ -110,7 +111,7 @@ fn is_in_service(host: &AgentHost) -> bool {
 }
 
 /// Whether the task's predecessor was stopped by its host, rather than by the scheduler or a failure.
-fn follows_shutdown(tables: &Tables, task: &ScheduledTask) -> bool {
+fn follows_host_shutdown(tables: &Tables, task: &ScheduledTask) -> bool {
     let Some(ancestor) = task.ancestor.as_ref().and_then(|it| tables.task(it)) else {
         return false;
     };

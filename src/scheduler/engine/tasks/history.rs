@@ -93,7 +93,7 @@ impl Engine {
 
     fn too_old(&self, now: Now) -> Vec<Arc<ScheduledTask>> {
         let old = |(at, _): &&(Timestamp, TaskId)| self.is_too_old(now, *at);
-        let mut is_last_run = self.head.last_run_test();
+        let mut is_last_run = self.head.last_run_predicate();
         let ahead = self
             .head
             .ended_after(now.wall + JUMP_TOLERANCE)
@@ -152,7 +152,7 @@ impl Engine {
         if room == 0 || self.head.task_count() <= limit {
             return;
         }
-        let mut is_last_run = self.head.last_run_test();
+        let mut is_last_run = self.head.last_run_predicate();
         let added: BTreeSet<&TaskId> = prune.iter().map(|task| &task.id).collect();
         let old = self
             .head

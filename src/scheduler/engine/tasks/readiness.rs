@@ -109,7 +109,7 @@ impl Engine {
     /// that applied the reports.
     pub(crate) fn record_readiness(&mut self, agent: &AgentId, reports: &[TaskReport]) {
         for report in reports {
-            self.record_visit(report);
+            self.record_probe_result(report);
             let is_relevant = report.is_unready || self.leader.unready_seen.contains(&report.task);
             let is_own = |task: &Arc<ScheduledTask>| {
                 task.status.is_active() && task.agent.as_ref() == Some(agent)

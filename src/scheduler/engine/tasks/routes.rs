@@ -33,7 +33,7 @@ impl Routes {
         self.is_stale = true;
     }
 
-    pub(crate) fn follow_tables(&mut self, before: &Tables, after: &Tables) {
+    pub(crate) fn handle_table_change(&mut self, before: &Tables, after: &Tables) {
         self.is_stale |= !after.keys().is_unchanged_since(before.keys());
         self.is_stale |= after.agent_key() != before.agent_key();
         self.is_stale |= !after.keeps_same_ports(before);

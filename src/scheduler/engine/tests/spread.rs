@@ -143,7 +143,7 @@ fn instances_share_a_host_if_the_others_stay_down() {
     let mut world = after_shutdown_of_all_hosts();
     world.agent_up("b");
     world.run_all();
-    world.pass(timeouts::HOST_RETURN);
+    world.pass(timeouts::HOST_BOOT_WAIT);
     world.run_all();
     assert_eq!(hosts(&world), ["b", "b", "b"]);
     assert!(!can_spread(&world));

@@ -6,7 +6,7 @@ use super::readiness::exposed;
 use super::updates::{change, start, version, with_job};
 use super::world::{World, key};
 use crate::command::{Command, JobAction, JobCommand, UpdateChange};
-use aurora_model::{AgentId, Capability, MilliCpus, TaskConfig, UpdateStatus, Visit};
+use aurora_model::{AgentId, Capability, MilliCpus, ProbeResult, TaskConfig, UpdateStatus};
 use aurora_protocol::driver::{DriverCommand, DriverEvent};
 use aurora_protocol::usage::FailingVersions;
 use aurora_storage::ReplyCode;
@@ -88,7 +88,7 @@ fn stopped_version_is_an_outage_unless_its_probe_got_status_500() {
         let reports = &mut world.agents.get_mut(&agent).unwrap().tasks;
         let report = reports.values_mut().next().unwrap();
         report.sequence += 1;
-        report.visit = Some(Visit {
+        report.probe_result = Some(ProbeResult {
             status,
             is_loop: false,
         });

@@ -5,8 +5,8 @@ use super::processes::Restarting;
 use crate::TaskChange;
 use aurora_base::clock::{Instant, Now};
 use aurora_model::{
-    AgentId, InstanceId, JobKey, RequestExample, ScheduleStatus, ScheduledTask, TaskId,
-    TaskTraffic, UpdateKey, UpdateStatus, Visit,
+    AgentId, InstanceId, JobKey, ProbeResult, RequestExample, ScheduleStatus, ScheduledTask,
+    TaskId, TaskTraffic, UpdateKey, UpdateStatus,
 };
 use aurora_policy::update::{Direction, UpdateHistory, Updater};
 use aurora_storage::{Tables, UpdateOp, UpdateRecord};
@@ -38,7 +38,7 @@ pub(crate) struct ActiveUpdates {
     /// The latest counts of each host that has any, and the time of their report.
     pub(crate) traffic: BTreeMap<AgentId, (Vec<TaskTraffic>, Instant)>,
     /// The results of the tasks' first probes.
-    pub(crate) visits: imbl::OrdMap<JobKey, imbl::OrdMap<TaskId, Visit>>,
+    pub(crate) probe_results: imbl::OrdMap<JobKey, imbl::OrdMap<TaskId, ProbeResult>>,
     /// For each job, examples of the failed requests that last caused an update to fail.
     pub(crate) failed_requests: imbl::OrdMap<JobKey, (UpdateKey, Vec<RequestExample>)>,
     pub(super) has_new_failed_requests: bool,
@@ -137,11 +137,11 @@ impl ActiveUpdates {
             return;
         };
         if change.after.is_none()
-            && let Some(visits) = self.visits.get_mut(task.job())
+            && let Some(probe_results) = self.probe_results.get_mut(task.job())
         {
-            visits.remove(&task.id);
-            if visits.is_empty() {
-                self.visits.remove(task.job());
+            probe_results.remove(&task.id);
+            if probe_results.is_empty() {
+                self.probe_results.remove(task.job());
             }
         }
         let Some(rolling) = self.rolling.get_mut(task.job()) else {

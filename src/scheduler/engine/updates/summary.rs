@@ -1,7 +1,7 @@
 //! Summarizes the requests during an update's watch period. The text is stored with the update, so it contains no
 //! request paths.
 
-use aurora_model::{RuntimeConfig, Visit};
+use aurora_model::{ProbeResult, RuntimeConfig};
 use aurora_policy::requests::describe_failures;
 use aurora_policy::update::Evidence;
 
@@ -81,27 +81,28 @@ fn judged_requests(evidence: &Evidence, is_revert: bool) -> String {
 
 /// Warns about a probe that suggests that visitors cannot use the new version.
 pub(super) fn probe_warning(evidence: &Evidence, runtime: &RuntimeConfig) -> Option<String> {
-    let visit = evidence.new_visit?;
+    let probe_result = evidence.new_probe?;
     let domain = runtime.domains.first();
-    let is_first = evidence.old_visit.is_none() && (visit.is_never_meant() || visit.status >= 500);
+    let is_first = evidence.old_probe.is_none()
+        && (probe_result.is_misconfigured() || probe_result.status >= 500);
     if !evidence.has_probe_worsened() && !is_first {
         return None;
     }
-    let (result, hint) = match visit {
-        Visit { is_loop: true, .. } if domain.is_some() => (
+    let (result, hint) = match probe_result {
+        ProbeResult { is_loop: true, .. } if domain.is_some() => (
             "is redirected in a circle or to an internal address".to_owned(),
             ". Make it trust the header X-Forwarded-Proto, and check its setting for its own URL",
         ),
-        Visit { is_loop: true, .. } => ("is redirected in a circle".to_owned(), ""),
-        Visit { status: 400, .. } => (
+        ProbeResult { is_loop: true, .. } => ("is redirected in a circle".to_owned(), ""),
+        ProbeResult { status: 400, .. } => (
             "gets status 400".to_owned(),
             ". Check that the application allows its host name",
         ),
-        Visit { status, .. } => (format!("gets status {status}"), ""),
+        ProbeResult { status, .. } => (format!("gets status {status}"), ""),
     };
     let domain = domain.map(|it| format!(" for {it}")).unwrap_or_default();
     let before = evidence
-        .old_visit
+        .old_probe
         .map(|it| format!(", but got {} before", it.status));
     Some(format!(
         "warning: the probe{domain} {result}{}{hint}",

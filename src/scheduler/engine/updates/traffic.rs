@@ -7,8 +7,8 @@ use super::summary;
 use super::view::UpdatedJob;
 use aurora_base::clock::Now;
 use aurora_model::{
-    AgentId, RequestExample, ScheduleStatus, ScheduledTask, Symptom, TaskReport, TaskTraffic,
-    Traffic, UpdateFailure, UpdateFailureCause, Visit,
+    AgentId, ProbeResult, RequestExample, ScheduleStatus, ScheduledTask, Symptom, TaskReport,
+    TaskTraffic, Traffic, UpdateFailure, UpdateFailureCause,
 };
 use aurora_policy::update::{
     Evidence, InjectedBug, JobView, RECONNECT_GRACE, TurnOutcome, Verdict,
@@ -20,7 +20,7 @@ use crate::timeouts;
 
 /// What the hosts have reported about an update.
 #[derive(Default)]
-struct Reports<'a> {
+struct TrafficReports<'a> {
     evidence: Evidence,
     /// All requests to the new version. `evidence` has only the latest requests.
     total: Traffic,
@@ -49,16 +49,20 @@ impl Engine {
 
     /// Keeps a task's probe result as long as the task's record, because an update may stop the task before it compares
     /// the results.
-    pub(crate) fn record_visit(&mut self, report: &TaskReport) {
-        if let (Some(visit), Some(task)) = (report.visit, self.head.task(&report.task)) {
-            let visits = self.leader.updates.visits.entry(task.job().clone());
-            visits.or_default().insert(task.id.clone(), visit);
+    pub(crate) fn record_probe_result(&mut self, report: &TaskReport) {
+        if let (Some(probe_result), Some(task)) =
+            (report.probe_result, self.head.task(&report.task))
+        {
+            let probe_results = self.leader.updates.probe_results.entry(task.job().clone());
+            probe_results
+                .or_default()
+                .insert(task.id.clone(), probe_result);
         }
     }
 
     /// Returns whether the view has gained failed requests since the last call. A client reads them as soon as it sees
     /// the rollback.
-    pub fn take_has_failed_requests(&mut self) -> bool {
+    pub fn take_has_new_failed_requests(&mut self) -> bool {
         std::mem::take(&mut self.leader.updates.has_new_failed_requests)
     }
 }
@@ -80,13 +84,14 @@ pub(crate) fn is_working_old_task(record: &UpdateRecord, task: &ScheduledTask) -
 }
 
 impl UpdatedJob<'_> {
-    fn reports(&self) -> Reports<'_> {
+    fn reports(&self) -> TrafficReports<'_> {
         let update = self.record.update();
-        let mut found = Reports::default();
+        let mut found = TrafficReports::default();
         let is_old =
             |task: &ScheduledTask| update.initial.iter().any(|it| it.config == task.config);
-        found.evidence.old_visit = self.latest_visit(is_old);
-        found.evidence.new_visit = self.latest_visit(|it| !is_old(it) && self.is_on_trial(it));
+        found.evidence.old_probe = self.latest_probe_result(is_old);
+        found.evidence.new_probe =
+            self.latest_probe_result(|it| !is_old(it) && self.is_on_trial(it));
         let desired = update.desired.as_ref();
         let site = desired.and_then(|it| it.config.runtime.site());
         found.evidence.probes_home_page = site.is_some_and(|port| port.check.is_none());
@@ -121,16 +126,19 @@ impl UpdatedJob<'_> {
     }
 
     /// Returns the result of the probe of the newest task that `is_wanted`.
-    fn latest_visit(&self, is_wanted: impl Fn(&ScheduledTask) -> bool) -> Option<Visit> {
-        let visits = self
+    fn latest_probe_result(
+        &self,
+        is_wanted: impl Fn(&ScheduledTask) -> bool,
+    ) -> Option<ProbeResult> {
+        let probe_results = self
             .engine
             .leader
             .updates
-            .visits
+            .probe_results
             .get(&self.record.key().job)?;
-        let probed = visits
+        let probed = probe_results
             .iter()
-            .filter_map(|(id, visit)| Some((self.engine.head.task(id)?, *visit)));
+            .filter_map(|(id, probe_result)| Some((self.engine.head.task(id)?, *probe_result)));
         let wanted = probed.filter(|(task, _)| is_wanted(task));
         Some(
             wanted
@@ -257,7 +265,7 @@ impl UpdatedJob<'_> {
         if !self.record.watches_traffic() {
             return None;
         }
-        let Reports {
+        let TrafficReports {
             evidence, worst, ..
         } = self.reports();
         if self.verdict(&evidence) != Verdict::Fails {
@@ -306,7 +314,7 @@ impl UpdatedJob<'_> {
             ));
         }
         let runtime = &self.record.update().desired.as_ref()?.config.runtime;
-        let Reports {
+        let TrafficReports {
             evidence, total, ..
         } = self.reports();
         if self.record.watches_traffic() && runtime.domain_port().is_some() {

@@ -26,11 +26,11 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
     }
     progress::forget_undone(step, job);
     if command.change.is_none() {
-        progress::follow_confirmation(step, command);
+        progress::handle_unchanged_job(step, command);
     }
     let before = step.tables.clone();
     let reply = match &command.change {
-        Some(change) => commands::run_among(step, change, &command.siblings),
+        Some(change) => commands::run_with_siblings(step, change, &command.siblings),
         None => Reply::ok(),
     };
     if reply.code != ReplyCode::Ok {
@@ -139,7 +139,7 @@ pub(super) fn set(step: &mut Step<'_>, record: &JobRecord, application: Option<A
 }
 
 /// Records the removal of a directory, unless its job no longer needs it.
-pub(crate) fn follow_data_removal(step: &mut Step<'_>, pin: &DataPin, name: &str) {
+pub(crate) fn handle_data_removal(step: &mut Step<'_>, pin: &DataPin, name: &str) {
     let is_needed = step.tables.job_record(&pin.job).is_none_or(|record| {
         let job = &record.current().job;
         let last = step.tables.active_instances(&pin.job).pop_last();
@@ -210,12 +210,12 @@ pub(crate) fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey, time: Option
 }
 
 /// Clears the marks that make a batch job due, once all its instances run again.
-pub(super) fn follow_run(step: &mut Step<'_>, job: &JobKey) {
+pub(super) fn handle_batch_run(step: &mut Step<'_>, job: &JobKey) {
     edit(step, job, |it| it.replaced_data.clear());
 }
 
 /// Records when a batch job has succeeded, because its tasks are pruned long before its data's backups expire.
-pub(super) fn follow_success(step: &mut Step<'_>, job: &JobKey) {
+pub(super) fn handle_batch_success(step: &mut Step<'_>, job: &JobKey) {
     if step.context.level >= Backup::LINEAGE_LEVEL {
         let now = step.now.wall;
         edit(step, job, |it| it.succeeded_at = Some(now));

@@ -40,7 +40,7 @@ pub(crate) fn run(step: &mut Step<'_>, command: &JobCommand) -> Result<Reply, Re
         JobAction::Start => start(step, &record, false, user),
         JobAction::Resume => start(step, &record, true, user),
         JobAction::Remove => {
-            super::progress::follow_removal(step, job);
+            super::progress::handle_job_removal(step, job);
             remove(step, &record, user)
         }
     }
@@ -575,7 +575,7 @@ pub(super) fn remove(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Res
     check_level(step, "Removing a job")?;
     stop(step, record, user)?;
     set_state(step, key, JobState::Killed);
-    crate::data::follow_removal(step, record);
+    crate::data::handle_job_removal(step, record);
     application::set(step, record, None);
     // A deploy skips a batch job that has succeeded. Forget the success now, so that a removed job runs again whether
     // or not its record has been pruned.
@@ -628,7 +628,7 @@ fn start(
         return ok(format!("Job {key} is already started."));
     }
     let is_done = current.outcome == VersionOutcome::Succeeded
-        && step.tables.data_awaiting(record).is_empty();
+        && step.tables.jobs_with_stale_data(record).is_empty();
     let mut instances = match record.state() {
         JobState::ScaledToZero if current.job.task.runtime.is_per_host => BTreeSet::new(),
         JobState::ScaledToZero => {
@@ -646,7 +646,7 @@ fn start(
         JobState::Active | JobState::Killed => {
             if current.kind() == JobKind::Batch {
                 set_outcome(step, current, VersionOutcome::InProgress);
-                application::follow_run(step, key);
+                application::handle_batch_run(step, key);
             }
             (0..current.job.instance_count).collect()
         }

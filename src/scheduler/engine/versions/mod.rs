@@ -11,7 +11,7 @@ mod prune;
 mod restore;
 mod undo;
 
-pub(super) use application::{deploy, follow_data_removal, mark_data_replaced, mark_data_users};
+pub(super) use application::{deploy, handle_data_removal, mark_data_replaced, mark_data_users};
 pub use control::unfinished_rollback;
 pub(super) use control::{run, stop_all};
 pub(super) use undo::undo;
@@ -122,7 +122,7 @@ pub(super) fn record(step: &mut Step<'_>, command: &Command, reply: &Reply) {
     if !is_enabled(step) {
         return;
     }
-    progress::follow_command(step, command);
+    progress::handle_job_command(step, command);
     match (command, &reply.result) {
         (Command::CreateJob { job, user }, _) => record_created(step, job, user),
         (Command::ScheduleCronJob { job, user, .. }, _) => record_cron(step, &job.key, user, 0),
@@ -175,7 +175,7 @@ fn record_created(step: &mut Step<'_>, job: &JobConfiguration, user: &str) {
     let key = job.key.clone();
     submit(step, JobVersion::new(job, user, step.now.wall, outcome));
     set_state(step, &key, JobState::Active);
-    application::follow_run(step, &key);
+    application::handle_batch_run(step, &key);
 }
 
 fn record_cron(step: &mut Step<'_>, key: &JobKey, user: &str, reverts_to: u32) {
@@ -351,7 +351,7 @@ pub(super) fn follow_batch_tasks(step: &mut Step<'_>) {
     for version in finished {
         if let Some(version) = running_batch(step, &version.job.key) {
             set_outcome(step, &version, VersionOutcome::Succeeded);
-            application::follow_success(step, &version.job.key);
+            application::handle_batch_success(step, &version.job.key);
         }
     }
 }

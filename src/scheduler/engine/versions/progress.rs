@@ -40,7 +40,7 @@ pub(super) fn earlier_state(tables: &Tables, job: &JobKey) -> EarlierState {
 
 /// Updates the last change of a job that a deploy has found unchanged. This deploy relies on the job's version, so a
 /// failure of the earlier deploy must not roll that version back.
-pub(super) fn follow_confirmation(step: &mut Step<'_>, command: &DeployCommand) {
+pub(super) fn handle_unchanged_job(step: &mut Step<'_>, command: &DeployCommand) {
     let tables = step.tables.clone();
     let Some(record) = tables.stored_record(&command.job) else {
         return;
@@ -210,7 +210,7 @@ pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, applica
 }
 
 /// Records the removal of a job in its application's last change, so that a revert of that change can report the job.
-pub(super) fn follow_removal(step: &mut Step<'_>, job: &JobKey) {
+pub(super) fn handle_job_removal(step: &mut Step<'_>, job: &JobKey) {
     let tables = step.tables.clone();
     let others = tables.application_of(job).filter(|it| it.key() != job);
     if let Some(last) = others.max_by_key(|it| it.last_change().map(|it| it.at)) {
@@ -228,7 +228,7 @@ pub(super) fn complete(step: &mut Step<'_>, job: &JobKey) {
 }
 
 /// Prevents a failure of a job's last deploy from undoing what `command` does to that job.
-pub(super) fn follow_command(step: &mut Step<'_>, command: &Command) {
+pub(super) fn handle_job_command(step: &mut Step<'_>, command: &Command) {
     let job = match command {
         Command::AddInstances { job, .. } | Command::DescheduleCronJob { job, .. } => job,
         Command::KillTasks { job, .. } if step.tables.cron_job(job).is_none() => job,

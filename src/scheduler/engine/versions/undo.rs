@@ -12,13 +12,15 @@ use aurora_storage::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const SUPERSEDED: &str = "another deploy or command has taken over";
-const AFTER_BATCH: &str = "a batch job has run";
-const ONLY_SERVER: &str = "the domain needs this version until its former job serves it again";
-const REMOVED: &str = "it was removed; if the earlier versions need it, deploy the earlier file";
-const AHEAD: &str =
+const SUPERSEDED_REASON: &str = "another deploy or command has taken over";
+const AFTER_BATCH_REASON: &str = "a batch job has run";
+const ONLY_SERVER_REASON: &str =
+    "the domain needs this version until its former job serves it again";
+const REMOVED_REASON: &str =
+    "it was removed; if the earlier versions need it, deploy the earlier file";
+const AHEAD_REASON: &str =
     "an earlier deploy changed it and did not finish, so the versions may be mixed now";
-const UNRELATED: &str = "this deploy did not change the job that failed";
+const UNRELATED_REASON: &str = "this deploy did not change the job that failed";
 
 /// Rolls each job back to its state before the deploy, or reports why that is not possible.
 pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, Reply> {
@@ -42,8 +44,8 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
     order.sort_by_cached_key(|it| deploy.former_domain_owners(it).next().is_some());
     for changed in order {
         let mut owners = deploy.former_domain_owners(changed);
-        let is_needed = owners.any(|it| !has_domains_again(&step.tables, it));
-        let obstacle = common.or(is_needed.then_some(ONLY_SERVER));
+        let is_needed = owners.any(|it| !has_earlier_domains(&step.tables, it));
+        let obstacle = common.or(is_needed.then_some(ONLY_SERVER_REASON));
         match &command.failure {
             Some(_) if changed.is_batch() => {}
             Some(failure) => results.push(deploy.roll_back(step, changed, failure, obstacle)),
@@ -53,25 +55,25 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
     }
     for job in command.failure.iter().flat_map(|it| &it.changed) {
         if command.jobs.contains(job) && !deploy.changes.contains_key(job) {
-            results.push(left(job, SUPERSEDED));
+            results.push(skipped_job(job, SUPERSEDED_REASON));
         }
     }
     if command.failure.is_none() {
-        results.extend(deploy.beyond_revert(&tables));
+        results.extend(deploy.jobs_outside_revert(&tables));
     }
     results.sort_by_cached_key(|result| command.jobs.iter().position(|it| *it == result.job));
     let has_obstacle = |text| results.iter().any(|it| it.obstacle.as_deref() == text);
-    if common != Some(SUPERSEDED) && (command.failure.is_some() || has_obstacle(None)) {
+    if common != Some(SUPERSEDED_REASON) && (command.failure.is_some() || has_obstacle(None)) {
         deploy.end(step, &tables);
     }
-    if has_obstacle(Some(AFTER_BATCH)) {
+    if has_obstacle(Some(AFTER_BATCH_REASON)) {
         let remedy = "If their previous version still works with the data, run \"aurora revert\".";
         reply.messages.push(remedy.to_owned());
-    } else if has_obstacle(Some(ONLY_SERVER)) {
+    } else if has_obstacle(Some(ONLY_SERVER_REASON)) {
         let remedy =
             "Once the former job has the domain again, revert or remove the job that took it over.";
         reply.messages.push(remedy.to_owned());
-    } else if has_obstacle(Some(UNRELATED)) {
+    } else if has_obstacle(Some(UNRELATED_REASON)) {
         let remedy = "If their new version is the cause, run \"aurora revert\".";
         reply.messages.push(remedy.to_owned());
     }
@@ -80,7 +82,7 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
 
 /// Whether a job has the domains that it had before its last deploy again. An update that is still restoring them may
 /// fail.
-fn has_domains_again(tables: &Tables, job: &JobKey) -> bool {
+fn has_earlier_domains(tables: &Tables, job: &JobKey) -> bool {
     let Some(record) = tables.stored_record(job) else {
         return false;
     };
@@ -97,7 +99,7 @@ fn has_domains_again(tables: &Tables, job: &JobKey) -> bool {
         })
 }
 
-fn returned(job: &JobKey, version: u32) -> UndoneJob {
+fn undone_job(job: &JobKey, version: u32) -> UndoneJob {
     UndoneJob {
         job: job.clone(),
         version,
@@ -107,22 +109,22 @@ fn returned(job: &JobKey, version: u32) -> UndoneJob {
     }
 }
 
-fn left(job: &JobKey, obstacle: &str) -> UndoneJob {
+fn skipped_job(job: &JobKey, obstacle: &str) -> UndoneJob {
     UndoneJob {
         obstacle: Some(obstacle.to_owned()),
-        ..returned(job, 0)
+        ..undone_job(job, 0)
     }
 }
 
 /// A job whose last change belongs to the deploy.
-struct Changed<'a> {
+struct ChangedJob<'a> {
     record: &'a JobRecord,
     change: &'a DeployedChange,
     /// The status of the update that the change has started.
     status: Option<UpdateStatus>,
 }
 
-impl Changed<'_> {
+impl ChangedJob<'_> {
     fn is_batch(&self) -> bool {
         self.record.current().kind() == JobKind::Batch
     }
@@ -179,7 +181,7 @@ impl Changed<'_> {
 /// A deploy as the tables have recorded it before its undo.
 struct Deploy<'a> {
     command: &'a UndoCommand,
-    changes: BTreeMap<&'a JobKey, Changed<'a>>,
+    changes: BTreeMap<&'a JobKey, ChangedJob<'a>>,
 }
 
 impl<'a> Deploy<'a> {
@@ -197,7 +199,7 @@ impl<'a> Deploy<'a> {
                 let status = update.map(|it| it.status());
                 changes.insert(
                     record.key(),
-                    Changed {
+                    ChangedJob {
                         record,
                         change,
                         status,
@@ -210,12 +212,12 @@ impl<'a> Deploy<'a> {
 
     /// Lists the jobs that a revert does not cover, although they were in a different state when the earlier versions
     /// ran.
-    fn beyond_revert(&self, tables: &Tables) -> Vec<UndoneJob> {
+    fn jobs_outside_revert(&self, tables: &Tables) -> Vec<UndoneJob> {
         let mut found = BTreeMap::new();
         let mut starts = BTreeMap::new();
-        for Changed { record, change, .. } in self.changes.values() {
+        for ChangedJob { record, change, .. } in self.changes.values() {
             for job in &change.removed_since {
-                found.insert(job, REMOVED);
+                found.insert(job, REMOVED_REASON);
             }
             if let Some(since) = change.earlier.as_ref().and_then(|it| it.behind_since) {
                 let start = starts.entry(record.application_key()).or_insert(since);
@@ -227,31 +229,35 @@ impl<'a> Deploy<'a> {
                 && !self.changes.contains_key(record.key())
                 && record.has_advanced_since(*start)
             {
-                found.insert(record.key(), AHEAD);
+                found.insert(record.key(), AHEAD_REASON);
             }
         }
-        Vec::from_iter(found.into_iter().map(|(job, reason)| left(job, reason)))
+        Vec::from_iter(
+            found
+                .into_iter()
+                .map(|(job, reason)| skipped_job(job, reason)),
+        )
     }
 
     /// Reverts one job if the rules allow it, and adds the messages to `reply`.
     fn revert(
         &self,
         step: &mut Step<'_>,
-        changed: &Changed<'_>,
+        changed: &ChangedJob<'_>,
         obstacle: Option<&str>,
         reply: &mut Reply,
     ) -> Result<UndoneJob, Reply> {
         let record = changed.record;
         let job = changed.record.key();
         if !self.command.jobs.contains(job) {
-            return Ok(left(job, "it is not in the file"));
+            return Ok(skipped_job(job, "it is not in the file"));
         }
         let version = match (changed.revert_target(), obstacle) {
-            (_, Some(obstacle)) | (Err(obstacle), _) => return Ok(left(job, obstacle)),
+            (_, Some(obstacle)) | (Err(obstacle), _) => return Ok(skipped_job(job, obstacle)),
             (Ok(version), None) => version,
         };
         if control::differs_only_in_secrets(step, record, version) {
-            return Ok(left(
+            return Ok(skipped_job(
                 job,
                 "that deploy only changed the values of its secrets",
             ));
@@ -268,24 +274,24 @@ impl<'a> Deploy<'a> {
     fn roll_back(
         &self,
         step: &mut Step<'_>,
-        changed: &Changed<'_>,
+        changed: &ChangedJob<'_>,
         failure: &DeployFailure,
         obstacle: Option<&str>,
     ) -> UndoneJob {
         let record = changed.record;
         let job = changed.record.key();
         let Some(earlier) = &changed.change.earlier else {
-            return left(job, "they were deployed below feature level 8");
+            return skipped_job(job, "they were deployed below feature level 8");
         };
         if changed.is_taken_over() {
-            return left(job, SUPERSEDED);
+            return skipped_job(job, SUPERSEDED_REASON);
         }
         if changed.is_rolled_back() {
             let instances = InstanceRange::of(step.tables.instances_after_update(job, false));
             if earlier.was_updating
                 && (record.current().number != earlier.version || instances != earlier.instances)
             {
-                return left(
+                return skipped_job(
                     job,
                     "the previous version had not passed its watch, so the one before it runs instead",
                 );
@@ -294,11 +300,11 @@ impl<'a> Deploy<'a> {
             return UndoneJob {
                 update,
                 is_rollback: true,
-                ..returned(job, earlier.version)
+                ..undone_job(job, earlier.version)
             };
         }
         if !self.command.jobs.contains(job) {
-            return left(
+            return skipped_job(
                 job,
                 "of their update_config, or because they were not selected",
             );
@@ -307,19 +313,21 @@ impl<'a> Deploy<'a> {
             changed.status,
             Some(UpdateStatus::Error | UpdateStatus::Failed)
         ) {
-            return left(job, "their update ended without a complete rollback");
+            return skipped_job(job, "their update ended without a complete rollback");
         }
         if changed.has_data() {
-            return left(job, "of their data");
+            return skipped_job(job, "of their data");
         }
         if let Some(obstacle) = obstacle {
-            return left(job, obstacle);
+            return skipped_job(job, obstacle);
         }
         let cause = format!("{} failed in the same deploy", failure.job.name());
         let result = self.apply(step, changed, earlier.version, |step| {
             restore::restore(step, record, earlier, &cause, &self.command.user)
         });
-        result.unwrap_or_else(|it| left(job, &format!("of an error ({})", it.messages.join(" "))))
+        result.unwrap_or_else(|it| {
+            skipped_job(job, &format!("of an error ({})", it.messages.join(" ")))
+        })
     }
 
     /// Returns the reason, if any, why none of the jobs can be rolled back.
@@ -341,16 +349,16 @@ impl<'a> Deploy<'a> {
             .values()
             .any(|it| it.is_batch() || it.change.follows_batch);
         if is_taken_over {
-            Some(SUPERSEDED)
+            Some(SUPERSEDED_REASON)
         } else if failure.has_run_batch || has_batch && !InjectedBug::UndoAcrossBatch.is_on() {
-            Some(AFTER_BATCH)
+            Some(AFTER_BATCH_REASON)
         } else {
-            (own.is_none() && failure.is_unchanged).then_some(UNRELATED)
+            (own.is_none() && failure.is_unchanged).then_some(UNRELATED_REASON)
         }
     }
 
     /// Returns the jobs from which the deploy has moved a domain to `new`.
-    fn former_domain_owners(&self, new: &Changed<'_>) -> impl Iterator<Item = &JobKey> {
+    fn former_domain_owners(&self, new: &ChangedJob<'_>) -> impl Iterator<Item = &JobKey> {
         let domains = &new.record.current().job.task.runtime.domains;
         let records = self.changes.values().map(|it| it.record);
         let owners = records.filter(|record| {
@@ -372,7 +380,7 @@ impl<'a> Deploy<'a> {
     fn apply(
         &self,
         step: &mut Step<'_>,
-        changed: &Changed<'_>,
+        changed: &ChangedJob<'_>,
         version: u32,
         action: impl FnOnce(&mut Step<'_>) -> Result<(), Reply>,
     ) -> Result<UndoneJob, Reply> {
@@ -391,7 +399,7 @@ impl<'a> Deploy<'a> {
         Ok(UndoneJob {
             is_rollback: update.is_some() && update == changed.change.update,
             update,
-            ..returned(job, version)
+            ..undone_job(job, version)
         })
     }
 

@@ -7,9 +7,9 @@ mod fit;
 mod forecast;
 mod lost;
 mod replacement;
-mod stacked;
+mod single_host;
 
-pub use crate::data::seed::{can_seed, missed_task, seed_task};
+pub use crate::data::seed::{can_seed, last_task_not_copied, seed_task};
 pub use crate::data::survey::{Copies, Survey};
 pub use crate::hosts::drain_guard::{DrainHold, DrainHolds};
 pub use agents::AgentViews;
@@ -166,7 +166,7 @@ pub struct View {
     /// logs may see them.
     pub failed_requests: imbl::OrdMap<JobKey, (UpdateKey, Vec<RequestExample>)>,
     /// The results of the tasks' first probes.
-    pub visits: imbl::OrdMap<JobKey, imbl::OrdMap<TaskId, aurora_model::Visit>>,
+    pub probe_results: imbl::OrdMap<JobKey, imbl::OrdMap<TaskId, aurora_model::ProbeResult>>,
     /// Counters and gauges, with upstream's names.
     pub counters: BTreeMap<String, i64>,
     /// Number of tasks per job that this scheduler has replaced after they failed, exited or were lost.

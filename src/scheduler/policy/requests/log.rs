@@ -2,7 +2,7 @@
 //!
 //! Only requests change the answer, never the mere passing of time: a broken site without visitors has not recovered.
 
-use super::{CHANGE_FACTOR, FAILURES_MIN, MAJORITY, SHARE_MIN, Tally};
+use super::{BASELINE_SHARE_MAX, CHANGE_FACTOR, FAILURES_MIN, SHARE_MIN, Tally};
 use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::Outcomes;
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The size of the sliding window, in periods that had requests.
 const WINDOW_PERIODS: u32 = 18;
 /// The baseline failure rate is a moving average over about this many periods with requests.
-const USUAL_PERIODS: f64 = 360.0;
+const BASELINE_PERIODS: f64 = 360.0;
 /// A recovery needs enough requests that the earlier failure rate would have produced this many failures.
 const RECOVERY_FAILURES: f64 = 25.0;
 
@@ -34,12 +34,12 @@ impl Default for RequestLog {
 
 impl RequestLog {
     /// Returns the ongoing failures, if there are too many server errors, broken responses and abandoned requests.
-    pub fn failing(&self) -> Option<&Failing> {
+    pub fn failing(&self) -> Option<&Incident> {
         self.failures.failing.as_ref()
     }
 
     /// Returns the ongoing rejections, if there are too many 4xx responses. Visitors can cause such responses.
-    pub fn rejecting(&self) -> Option<&Failing> {
+    pub fn rejecting(&self) -> Option<&Incident> {
         self.rejections.failing.as_ref()
     }
 
@@ -78,7 +78,7 @@ impl RequestLog {
 
 /// A span of time in which a service's requests are failing.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Failing {
+pub struct Incident {
     /// The version that has failed last.
     pub version: u32,
     /// The version with whose deploy the failures began, if they did.
@@ -97,7 +97,7 @@ pub struct Failing {
     kind: Kind,
 }
 
-impl Failing {
+impl Incident {
     pub fn tally(&self) -> Tally {
         self.kind.tally(&self.outcomes)
     }
@@ -174,9 +174,9 @@ struct Detector {
     /// The latest periods, oldest first. A period without requests is left out.
     window: VecDeque<Period>,
     /// Decaying sums of the periods that have left the window while nothing was failing.
-    usual_requests: f64,
-    usual_failures: f64,
-    failing: Option<Failing>,
+    baseline_requests: f64,
+    baseline_failures: f64,
+    failing: Option<Incident>,
 }
 
 impl Detector {
@@ -187,8 +187,8 @@ impl Detector {
             deploy: None,
             has_seen_deploy: false,
             window: VecDeque::new(),
-            usual_requests: 0.0,
-            usual_failures: 0.0,
+            baseline_requests: 0.0,
+            baseline_failures: 0.0,
             failing: None,
         }
     }
@@ -216,9 +216,9 @@ impl Detector {
         let oldest = self.window.pop_front();
         if let Some(period) = oldest.filter(|_| self.failing.is_none()) {
             let tally = self.kind.tally(&period.outcomes);
-            let kept = 1.0 - 1.0 / USUAL_PERIODS;
-            self.usual_requests = self.usual_requests * kept + tally.requests as f64;
-            self.usual_failures = self.usual_failures * kept + tally.failures as f64;
+            let kept = 1.0 - 1.0 / BASELINE_PERIODS;
+            self.baseline_requests = self.baseline_requests * kept + tally.requests as f64;
+            self.baseline_failures = self.baseline_failures * kept + tally.failures as f64;
         }
     }
 
@@ -259,7 +259,7 @@ impl Detector {
             failing.is_severe = latest.has_mostly_failed();
         } else if let Some(found) = self.detect(now) {
             // The new version fails too.
-            failing = Failing {
+            failing = Incident {
                 first_version: failing.first_version.or(found.first_version),
                 ..found
             };
@@ -279,13 +279,13 @@ impl Detector {
         self.kind.tally_for_recovery(&outcomes)
     }
 
-    fn detect(&self, now: Instant) -> Option<Failing> {
+    fn detect(&self, now: Instant) -> Option<Incident> {
         let usual = Tally {
-            requests: self.usual_requests as u64,
-            failures: self.usual_failures as u64,
+            requests: self.baseline_requests as u64,
+            failures: self.baseline_failures as u64,
         };
         let tolerated = match self.kind {
-            Kind::Failures => usual.tolerated_share().min(MAJORITY),
+            Kind::Failures => usual.tolerated_share().min(BASELINE_SHARE_MAX),
             // An API that challenges each client with status 401 rejects half of its requests.
             Kind::Rejections => usual.tolerated_share(),
         };
@@ -309,7 +309,7 @@ impl Detector {
             .filter(|(at, _)| since.since(*at) < timeouts::REQUESTS_PERIOD * WINDOW_PERIODS);
         let is_inherited =
             deploy.is_some_and(|(_, previous)| previous.share() * CHANGE_FACTOR >= tally.share());
-        Some(Failing {
+        Some(Incident {
             version: self.version,
             first_version: (deploy.is_some() && !is_inherited).then_some(self.version),
             is_inherited,

@@ -2,7 +2,7 @@
 
 use crate::requests::{FAILURES_MIN, Tally};
 use crate::timeouts;
-use aurora_model::{Outcomes, Traffic, Visit};
+use aurora_model::{Outcomes, ProbeResult, Traffic};
 use std::time::Duration;
 
 /// The requests to both versions of an update, and the results of their probes.
@@ -15,8 +15,8 @@ pub struct Evidence {
     /// Whether the probe requests the home page instead of a `check` path. Maintenance mode usually leaves a `check`
     /// path working.
     pub probes_home_page: bool,
-    pub new_visit: Option<Visit>,
-    pub old_visit: Option<Visit>,
+    pub new_probe: Option<ProbeResult>,
+    pub old_probe: Option<ProbeResult>,
 }
 
 /// The result of [`Evidence::verdict`].
@@ -39,18 +39,18 @@ fn certain_failures(outcomes: &Outcomes) -> Tally {
 impl Evidence {
     /// Whether the new version's probe result is worse than the old version's.
     pub fn has_probe_worsened(&self) -> bool {
-        let (Some(new), Some(old)) = (self.new_visit, self.old_visit) else {
+        let (Some(new), Some(old)) = (self.new_probe, self.old_probe) else {
             return false;
         };
         // An API without a home page fails both probes, but its new version can still start to reject the host name.
-        new.has_failed() && !old.has_failed() || new.is_never_meant() && !old.is_never_meant()
+        new.has_failed() && !old.has_failed() || new.is_misconfigured() && !old.is_misconfigured()
     }
 
     /// Returns the number of 503 responses that do not count against the new version. A script may turn maintenance on
     /// just before the deploy, so only a response during the update can rule that out.
     pub fn possible_maintenance(&self) -> u64 {
         let serves_home_page =
-            self.probes_home_page && self.new_visit.is_some_and(|it| it.status < 400);
+            self.probes_home_page && self.new_probe.is_some_and(|it| it.status < 400);
         if self.old.unavailable == 0 && (self.has_old_responded || serves_home_page) {
             0
         } else {
@@ -87,11 +87,12 @@ impl Evidence {
             || self.old_tally().has_mostly_failed()
         {
             Verdict::Passes
-        } else if watched < timeouts::FIRST_SUCCESS {
+        } else if watched < timeouts::FIRST_SUCCESS_WAIT {
             Verdict::Undecided
         } else if failures >= FAILURES_MIN.max(waiting) {
             Verdict::Fails
-        } else if waiting > 0 && self.old.waiting() == 0 && watched < timeouts::FIRST_RESPONSE {
+        } else if waiting > 0 && self.old.waiting() == 0 && watched < timeouts::FIRST_RESPONSE_WAIT
+        {
             // Wait until a response arrives or the visitors give up. Long polls would have waited on the old version
             // too.
             Verdict::Undecided
@@ -179,7 +180,7 @@ mod tests {
                 new: traffic("503x5"),
                 old: traffic(old),
                 probes_home_page,
-                new_visit: Some(Visit {
+                new_probe: Some(ProbeResult {
                     status,
                     is_loop: false,
                 }),

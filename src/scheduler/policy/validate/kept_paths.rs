@@ -6,7 +6,7 @@ use aurora_model::{ImageProcess, RuntimeConfig};
 use std::path::Path;
 
 /// Where the executor writes the output of processes.
-const LOGS: &str = ".logs";
+const LOGS_DIRECTORY: &str = ".logs";
 
 pub(super) fn check(runtime: &RuntimeConfig) -> Result<(), Invalid> {
     check_links(runtime)?;
@@ -24,7 +24,7 @@ pub(super) fn check(runtime: &RuntimeConfig) -> Result<(), Invalid> {
 }
 
 fn check_links(runtime: &RuntimeConfig) -> Result<(), Invalid> {
-    let mut taken = vec![LOGS];
+    let mut taken = vec![LOGS_DIRECTORY];
     taken.extend(runtime.secret_files.iter().map(|it| it.path.as_str()));
     let process = runtime.image_process.as_ref();
     let runs_elsewhere =
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn links_stay_in_the_sandbox_and_apart() {
+    fn links_stay_in_the_sandbox_and_do_not_overlap() {
         assert!(check(&with_links(&["./media/", "var/a.db", "var/b.db"])).is_ok());
         for paths in [
             &[""][..],
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn disposable_paths_are_no_patterns() {
+    fn disposable_paths_cannot_be_patterns() {
         for (path, is_valid) in [("a/b", true), ("/a", true), ("*.x", false), ("", false)] {
             let mut runtime = RuntimeConfig::default();
             runtime.disposable.push(path.to_owned());

@@ -562,7 +562,7 @@ impl<L: LogPort> Loop<L> {
         self.update_known_leader();
         self.read()?;
         self.handle.turned(now.mono);
-        self.urgent |= self.engine.take_has_failed_requests();
+        self.urgent |= self.engine.take_has_new_failed_requests();
         if self.stale && now.mono.since(self.published_at) >= self.view_pause {
             self.publish();
         } else if self.urgent {

@@ -58,7 +58,11 @@ impl JobRequests {
             .retain(|(_, failed_at)| now.since(*failed_at) < timeouts::HISTORY_SPAN);
         for example in &count.examples {
             let mut example = example.clone();
-            if let Some(at) = self.examples.iter().position(|it| it.0.is_like(&example)) {
+            if let Some(at) = self
+                .examples
+                .iter()
+                .position(|it| it.0.has_same_result(&example))
+            {
                 let (earlier, _) = self.examples.remove(at);
                 example.count = example.count.saturating_add(earlier.count);
             } else if self.examples.len() == EXAMPLES_MAX {

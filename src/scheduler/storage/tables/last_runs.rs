@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 impl Tables {
     /// Returns a predicate for whether a terminal task is among the [`Tables::last_runs`]. The predicate visits each
     /// job only once.
-    pub fn last_run_test(&self) -> impl FnMut(&ScheduledTask) -> bool {
+    pub fn last_run_predicate(&self) -> impl FnMut(&ScheduledTask) -> bool {
         let mut by_job = BTreeMap::<JobKey, BTreeSet<&TaskId>>::new();
         move |task| {
             if task.config.is_service {

@@ -68,7 +68,7 @@ pub struct Tables {
     /// Active tasks with exposed ports.
     exposed: OrdSet<TaskId>,
     /// The configurations of the jobs that keep their exposed ports while they have no task.
-    port_keepers: OrdMap<JobKey, Arc<TaskConfig>>,
+    port_holders: OrdMap<JobKey, Arc<TaskConfig>>,
     /// The keys of temporary tasks.
     temporary: OrdSet<JobKey>,
     counts: [i64; 19],

@@ -137,7 +137,7 @@ impl Snapshot {
             counts: _,
             reply_ages: _,
             exposed: _,
-            port_keepers: _,
+            port_holders: _,
             temporary: _,
             version_bytes: _,
         } = &*self.tables;

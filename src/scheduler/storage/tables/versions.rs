@@ -70,7 +70,7 @@ impl Tables {
     }
 
     /// Returns the jobs of a batch job's application whose data lacks the effect of its last run.
-    pub fn data_awaiting<'t>(&self, record: &'t JobRecord) -> Vec<&'t JobKey> {
+    pub fn jobs_with_stale_data<'t>(&self, record: &'t JobRecord) -> Vec<&'t JobKey> {
         let Some(own) = record
             .application()
             .filter(|_| *record.state() != JobState::Killed)
@@ -226,11 +226,11 @@ impl Tables {
             0 => self.version_bytes.remove(role),
             bytes => self.version_bytes.insert(role.to_owned(), bytes),
         };
-        self.index_port_keeper(op.job());
+        self.index_port_holder(op.job());
         Ok(())
     }
 
-    fn index_port_keeper(&mut self, job: &JobKey) {
+    fn index_port_holder(&mut self, job: &JobKey) {
         let config = self.stored_record(job).and_then(|record| {
             let current = record.current();
             let is_scheduled =
@@ -238,23 +238,23 @@ impl Tables {
             let has_ports = !current.job.task.runtime.expose.is_empty();
             (has_ports && (record.is_idle() || is_scheduled)).then(|| Arc::clone(&current.job.task))
         });
-        if self.port_keepers.get(job) == config.as_ref() {
+        if self.port_holders.get(job) == config.as_ref() {
             return;
         }
         match config {
-            Some(config) => self.port_keepers.insert(job.clone(), config),
-            None => self.port_keepers.remove(job),
+            Some(config) => self.port_holders.insert(job.clone(), config),
+            None => self.port_holders.remove(job),
         };
     }
 
     /// Returns the ports of jobs that are stopped, scaled to zero or on a cron schedule.
     pub fn kept_ports(&self) -> impl Iterator<Item = (&JobKey, &ExposedPort)> {
-        let keepers = self.port_keepers.iter();
+        let keepers = self.port_holders.iter();
         keepers.flat_map(|(job, config)| config.runtime.expose.iter().map(move |it| (job, it)))
     }
 
     /// Whether [`Self::kept_ports`] is known to be the same as in an earlier version of these tables.
     pub fn keeps_same_ports(&self, earlier: &Self) -> bool {
-        self.port_keepers.ptr_eq(&earlier.port_keepers)
+        self.port_holders.ptr_eq(&earlier.port_holders)
     }
 }

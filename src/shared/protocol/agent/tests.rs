@@ -31,7 +31,7 @@ fn report() -> TaskReport {
         has_port_conflict: false,
         generations: Default::default(),
         backups: Default::default(),
-        visit: None,
+        probe_result: None,
     }
 }
 

@@ -74,11 +74,11 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         let at_risk = report.shared_memory_at_risk.iter();
         found.extend(at_risk.map(|job| shared_memory(job, &report.host)));
         let databases = report.databases.iter();
-        found.extend(databases.map(|(job, path)| super::data::unkept_database(job, path)));
+        found.extend(databases.map(|(job, path)| super::data::ephemeral_database(job, path)));
         // Below this feature level, the log cannot record that the note was sent, so each new leader would repeat it.
         if facts.tables.level() >= Alert::level_of(ProblemKind::FilesNotPersistent) {
             let files = report.written_files.iter();
-            found.extend(files.map(|(job, path)| super::data::unkept_files(job, path)));
+            found.extend(files.map(|(job, path)| super::data::ephemeral_files(job, path)));
         }
     }
     found
@@ -333,8 +333,8 @@ fn low_disks(facts: &Facts<'_>, subject: &Subject, disks: &[DiskSpace]) -> Vec<F
 }
 
 fn low_disk(facts: &Facts<'_>, subject: &Subject, disk: &DiskSpace) -> Option<Finding> {
-    let low = disk.low_bytes();
-    let free = disk.scarcest_bytes();
+    let low = disk.low_threshold_bytes();
+    let free = disk.effective_free_bytes();
     let is_open = facts.is_open(ProblemKind::LowDisk, subject.clone());
     if free >= if is_open { low + low / 5 } else { low } {
         return None;

@@ -6,7 +6,7 @@ use aurora_base::format;
 use aurora_model::ProblemKind;
 use aurora_storage::ClusterBackup;
 
-const CORRECT_CAUSE: &str = "Correct the cause, which 'sudo aurora backup status' explains.";
+const FIX_CAUSE_REMEDY: &str = "Correct the cause, which 'sudo aurora backup status' explains.";
 
 pub(super) fn finding(facts: &Facts<'_>) -> Option<Finding> {
     let state = facts.tables.cluster_backup();
@@ -19,7 +19,7 @@ pub(super) fn finding(facts: &Facts<'_>) -> Option<Finding> {
     };
     if let Some(fault) = state.record.fault {
         let summary = format!("the cluster's backup failed: {}", fault.cause());
-        return Some(finding(&summary, CORRECT_CAUSE));
+        return Some(finding(&summary, FIX_CAUSE_REMEDY));
     }
     let age = facts.now.since(state.record.saved_at?);
     if age > 2 * ClusterBackup::INTERVAL {
@@ -37,7 +37,7 @@ pub(super) fn finding(facts: &Facts<'_>) -> Option<Finding> {
             "the cluster's backup is saved, but its repository is not maintained: {}",
             fault.cause()
         );
-        return Some(finding(&summary, CORRECT_CAUSE));
+        return Some(finding(&summary, FIX_CAUSE_REMEDY));
     }
     let remedy = "Let the group aurora read those files, or move unused ones out of /etc/aurora.";
     let incomplete = finding(

@@ -1,7 +1,7 @@
 //! Finds data directories that a task could not use, or that exist on several hosts.
 
 use super::{Facts, Finding};
-use crate::unkept::{DATABASE_SUMMARY, FILES_SUMMARY};
+use crate::ephemeral::{DATABASE_SUMMARY, FILES_SUMMARY};
 use aurora_model::{JobKey, ProblemKind};
 use aurora_storage::DataPin;
 
@@ -112,8 +112,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     findings
 }
 
-pub(super) fn unkept_database(job: &JobKey, path: &str) -> Finding {
-    unkept(
+pub(super) fn ephemeral_database(job: &JobKey, path: &str) -> Finding {
+    ephemeral_finding(
         ProblemKind::DatabaseNotPersistent,
         DATABASE_SUMMARY,
         job,
@@ -122,13 +122,13 @@ pub(super) fn unkept_database(job: &JobKey, path: &str) -> Finding {
 }
 
 /// Only a note, because the files may be thumbnails or sessions that the service can create again.
-pub(super) fn unkept_files(job: &JobKey, path: &str) -> Finding {
-    unkept(ProblemKind::FilesNotPersistent, FILES_SUMMARY, job, path).into_note()
+pub(super) fn ephemeral_files(job: &JobKey, path: &str) -> Finding {
+    ephemeral_finding(ProblemKind::FilesNotPersistent, FILES_SUMMARY, job, path).into_note()
 }
 
 /// The remedy names no path, because the read policy does not apply to remedies. `aurora doctor` gets a remedy with the
 /// path.
-fn unkept(kind: ProblemKind, summary: &str, job: &JobKey, path: &str) -> Finding {
+fn ephemeral_finding(kind: ProblemKind, summary: &str, job: &JobKey, path: &str) -> Finding {
     let summary = format!("{job} {summary}");
     let remedy = "Declare it in the job's data, as in Data('NAME', 'PATH'). 'aurora doctor' prints the path, and how to \
                   keep what is there now.";

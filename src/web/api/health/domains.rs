@@ -11,8 +11,8 @@ use aurora_scheduler::usage::{Usage, UsageStore};
 use aurora_storage::{EarlierState, JobRecord, Tables};
 use std::collections::BTreeSet;
 
-const WEEKLY_CERTIFICATES: u32 = 5;
-const ENABLE: &str = "Run 'sudo aurora edge enable', once for the cluster.";
+const CERTIFICATES_PER_WEEK_MAX: u32 = 5;
+const ENABLE_EDGE_REMEDY: &str = "Run 'sudo aurora edge enable', once for the cluster.";
 
 fn is_enabled(tables: &Tables) -> bool {
     // An update stops a task before it starts the next, so an enabled edge may briefly have no task.
@@ -26,10 +26,10 @@ pub(crate) fn plan_warning(tables: &Tables, config: &TaskConfig, count: u32) -> 
     let has_own_source = ["acme_server", "edge_certificates_file"]
         .iter()
         .any(|it| tables.settings().contains_key(*it));
-    if edge::is_edge(&config.job) && count > WEEKLY_CERTIFICATES && !has_own_source {
+    if edge::is_edge(&config.job) && count > CERTIFICATES_PER_WEEK_MAX && !has_own_source {
         return Some(format!(
-            "Each host needs its own certificate, but Let's Encrypt issues only {WEEKLY_CERTIFICATES} per name and \
-             week. Leave out hosts with --except."
+            "Each host needs its own certificate, but Let's Encrypt issues only {CERTIFICATES_PER_WEEK_MAX} per name \
+             and week. Leave out hosts with --except."
         ));
     }
     let mut running = tables.active_tasks_of_job(&config.job);
@@ -42,11 +42,16 @@ pub(crate) fn plan_warning(tables: &Tables, config: &TaskConfig, count: u32) -> 
     if config.runtime.domains.is_empty() || is_enabled(tables) {
         return None;
     }
-    Some(format!("Nothing serves its domain yet. {ENABLE}"))
+    Some(format!(
+        "Nothing serves its domain yet. {ENABLE_EDGE_REMEDY}"
+    ))
 }
 
 /// Returns a domain of this job that is routed to a newer job, after a move that was interrupted or undone.
-fn taken_over<'a>(tables: &'a Tables, record: &'a JobRecord) -> Option<(&'a String, &'a JobKey)> {
+fn domain_taken_over<'a>(
+    tables: &'a Tables,
+    record: &'a JobRecord,
+) -> Option<(&'a String, &'a JobKey)> {
     // During a move, the job has yet to release the domain. Lower feature levels do not record moves.
     if tables.level() < EarlierState::LEVEL || record.pending_change().is_some_and(|it| it.is_open)
     {
@@ -69,9 +74,9 @@ fn taken_over<'a>(tables: &'a Tables, record: &'a JobRecord) -> Option<(&'a Stri
 }
 
 /// What is wrong with the domains of a job.
-struct Fault {
+struct DomainFault {
     /// The description, as the part of a sentence that follows the job's key.
-    what: String,
+    description: String,
     reason: Option<String>,
     remedy: &'static str,
     severity: Severity,
@@ -85,14 +90,14 @@ fn fault(
     view: &View,
     usage: &Usage,
     record: &JobRecord,
-) -> Option<Fault> {
+) -> Option<DomainFault> {
     let domains = &record.current().job.task.runtime.domains;
     if domains.is_empty() || tables.active_tasks_of_job(record.key()).next().is_none() {
         return None;
     }
-    if let Some((name, other)) = taken_over(tables, record) {
-        return Some(Fault {
-            what: format!("is not served as {name}, because {other} has taken it over"),
+    if let Some((name, other)) = domain_taken_over(tables, record) {
+        return Some(DomainFault {
+            description: format!("is not served as {name}, because {other} has taken it over"),
             reason: None,
             remedy: "Deploy one of the two jobs without the domain, or remove it.",
             severity: Severity::Warning,
@@ -102,35 +107,44 @@ fn fault(
     if is_enabled(tables) {
         let hosts = edge_hosts(tables);
         let fault = usage.read(|store| certificate(now, store, &hosts, domains));
-        return fault.or_else(|| refusal(tables, view, usage, record));
+        return fault.or_else(|| misconfiguration(tables, view, usage, record));
     }
     let names = list(domains.iter().map(String::as_str));
-    Some(Fault {
-        what: format!("is not served as {names}, because the edge is not running"),
+    Some(DomainFault {
+        description: format!("is not served as {names}, because the edge is not running"),
         reason: None,
-        remedy: ENABLE,
+        remedy: ENABLE_EDGE_REMEDY,
         severity: Severity::Warning,
         is_served: false,
     })
 }
 
 /// Returns the fault of an application whose tasks all respond to visitors only with an error or a redirect loop.
-fn refusal(tables: &Tables, view: &View, usage: &Usage, record: &JobRecord) -> Option<Fault> {
-    let visits = view.visits.get(record.key())?;
-    let mut refusal = None;
+fn misconfiguration(
+    tables: &Tables,
+    view: &View,
+    usage: &Usage,
+    record: &JobRecord,
+) -> Option<DomainFault> {
+    let probe_results = view.probe_results.get(record.key())?;
+    let mut misconfiguration = None;
     for task in tables.active_tasks_of_job(record.key()) {
-        refusal = Some(visits.get(&task.id).filter(|it| it.is_never_meant())?);
+        misconfiguration = Some(
+            probe_results
+                .get(&task.id)
+                .filter(|it| it.is_misconfigured())?,
+        );
     }
     // A WebSocket-only server also rejects the probe, so check whether real requests succeed.
     let has_served = |store: &UsageStore| {
         let requests = store.requests(record.key());
         requests.is_some_and(|it| it.has_served(record.current().number))
     };
-    if !refusal?.is_loop && usage.read(has_served) {
+    if !misconfiguration?.is_loop && usage.read(has_served) {
         return None;
     }
     let name = record.current().job.task.runtime.domains.first()?;
-    let (what, remedy) = if refusal?.is_loop {
+    let (description, remedy) = if misconfiguration?.is_loop {
         (
             format!("redirects the visitors of {name} in a circle or to an internal address"),
             "Make it trust the header X-Forwarded-Proto, and check its setting for its own URL. If it needs a cookie, \
@@ -143,8 +157,8 @@ fn refusal(tables: &Tables, view: &View, usage: &Usage, record: &JobRecord) -> O
              only its first page is meant to fail, name another with Expose(check=...).",
         )
     };
-    Some(Fault {
-        what,
+    Some(DomainFault {
+        description,
         reason: None,
         remedy,
         severity: Severity::Warning,
@@ -158,7 +172,7 @@ pub(super) fn cause(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCau
         .filter(|it| !it.is_served)?;
     // The cause is external: issuing a certificate takes time, and a deploy provides neither the certificate nor the
     // edge.
-    let cause = JobCause::new(CauseKind::Domain, &fault.what).external_if(true);
+    let cause = JobCause::new(CauseKind::Domain, &fault.description).external_if(true);
     Some(cause.with_detail(fault.reason.as_deref()))
 }
 
@@ -171,7 +185,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
             let finding = Finding::of_job(
                 ProblemKind::Domain,
                 job,
-                &format!("{job} {}", fault.what),
+                &format!("{job} {}", fault.description),
                 fault.remedy,
             );
             found.push(
@@ -200,7 +214,7 @@ fn certificate(
     store: &UsageStore,
     hosts: &BTreeSet<&str>,
     domains: &BTreeSet<String>,
-) -> Option<Fault> {
+) -> Option<DomainFault> {
     let mut faults = Vec::new();
     for (_, report) in store
         .hosts()
@@ -223,7 +237,7 @@ fn certificate(
     faults.retain(|it| it.0 == is_still_valid);
     let names = list(BTreeSet::from_iter(faults.iter().map(|it| it.1)).into_iter());
     let hosts = list(BTreeSet::from_iter(faults.iter().map(|it| it.2)).into_iter());
-    let (what, severity) = if is_still_valid {
+    let (description, severity) = if is_still_valid {
         (
             format!("has a certificate for {names} on {hosts} that expires soon"),
             Severity::Warning,
@@ -237,8 +251,8 @@ fn certificate(
     let remedy = "Point the name's A and AAAA records only to running hosts of the edge, and open their ports 80 and \
                   443; check the setting acme_server. The edge tries again. Renew a supplied certificate with \
                   'sudo aurora setting set edge_certificates_file FILE'.";
-    Some(Fault {
-        what,
+    Some(DomainFault {
+        description,
         reason: Some(reason.to_owned()),
         remedy,
         severity,

@@ -5,17 +5,17 @@ use super::{Facts, Finding};
 use crate::timeouts;
 use aurora_base::format;
 use aurora_model::{JobCondition, ProblemKind, Subject};
-use aurora_policy::requests::{Failing, describe_failures};
+use aurora_policy::requests::{Incident, describe_failures};
 use aurora_scheduler::usage::{Usage, UsageStore};
 use aurora_storage::{JobRecord, JobState, Tables, VersionOutcome};
 
-fn latest(usage: &Usage, record: &JobRecord) -> Option<Failing> {
+fn latest(usage: &Usage, record: &JobRecord) -> Option<Incident> {
     record.current().job.task.runtime.domain_port()?;
     usage.read(|it| it.requests(record.key())?.log.failing().copied())
 }
 
 /// Returns the failures of the version that is serving. The failures of a replaced version are ignored.
-fn failing(states: &JobStates<'_>, record: &JobRecord) -> Option<Failing> {
+fn failing(states: &JobStates<'_>, record: &JobRecord) -> Option<Incident> {
     let failing = latest(states.usage, record)?;
     states.tables.active_tasks_of_job(record.key()).next()?;
     let current = record.current();
@@ -69,7 +69,7 @@ pub(super) fn cause(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCau
     )
 }
 
-fn began_with_deploy(record: &JobRecord, failing: &Failing) -> bool {
+fn began_with_deploy(record: &JobRecord, failing: &Incident) -> bool {
     failing.first_version == Some(record.current().number) && record.previous_good().is_some()
 }
 

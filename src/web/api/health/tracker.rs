@@ -50,7 +50,7 @@ struct Entry {
     /// Time since which an unresolved alert has had no finding.
     absent_since: Option<Instant>,
     /// When the problem last went from critical to a warning.
-    eased_at: Option<Instant>,
+    downgraded_at: Option<Instant>,
 }
 
 impl Entry {
@@ -58,15 +58,15 @@ impl Entry {
         Self {
             alert,
             absent_since: None,
-            eased_at: None,
+            downgraded_at: None,
         }
     }
 
     fn change_severity(&mut self, now: Instant, severity: Severity) {
         if severity == Severity::Warning {
-            self.eased_at = Some(now);
+            self.downgraded_at = Some(now);
         } else if self
-            .eased_at
+            .downgraded_at
             .is_none_or(|at| now.since(at) >= timeouts::ESCALATION_HOLD)
         {
             self.alert.sent_to_cluster = None;

@@ -14,13 +14,13 @@ use std::io;
 use std::path::Path;
 
 /// The file with the jobs that the leader has listed, and whose builds have not been released since.
-const LISTED: &str = "listed-jobs";
+const LISTED_JOBS_FILE: &str = "listed-jobs";
 
 impl BuildStore {
     /// Expires the use records of the jobs that are no longer `deployed`. A build that no other job uses can then be
     /// deleted.
     pub(in crate::host) fn release_removed(&self, deployed: &BTreeSet<String>) -> io::Result<()> {
-        let stored = fs::read(self.root.join(LISTED)).unwrap_or_default();
+        let stored = fs::read(self.root.join(LISTED_JOBS_FILE)).unwrap_or_default();
         let listed: BTreeSet<String> = serde_json::from_slice(&stored).unwrap_or_default();
         let mut removed = &listed - deployed;
         // Skip jobs that still have a task, because a stopping task records its use of the build again when it ends.
@@ -32,7 +32,11 @@ impl BuildStore {
         }
         let remaining = &(&listed | deployed) - &removed;
         if remaining != listed {
-            durable::write(&self.root, LISTED, &serde_json::to_vec(&remaining)?)?;
+            durable::write(
+                &self.root,
+                LISTED_JOBS_FILE,
+                &serde_json::to_vec(&remaining)?,
+            )?;
         }
         Ok(())
     }
@@ -90,7 +94,7 @@ mod tests {
     use aurora_model::TaskId;
 
     #[test]
-    fn only_builds_that_no_other_job_uses_go_with_a_removed_job() {
+    fn removing_a_job_releases_only_builds_that_no_other_job_uses() {
         let scratch = aurora_testkit::temp_dir("removed-jobs");
         let store = BuildStore::new(scratch.path(), Path::new("executor"));
         let key = |number: usize| format!("{number:024}");

@@ -327,7 +327,7 @@ impl DataStore {
     }
 
     /// Deletes the staged directories of an order. Returns whether a running task still prevents the deletion.
-    pub(in crate::host) fn discard_own(&self, order: &Order, is_alive: IsAlive<'_>) -> bool {
+    pub(in crate::host) fn discard_staged(&self, order: &Order, is_alive: IsAlive<'_>) -> bool {
         let Some(own) = self.staging_of(order) else {
             return false;
         };

@@ -14,15 +14,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Comes after the prefix of all staging directories, so that an abandoned seed is cleaned up in the same way.
-const INFIX: &str = "seed-";
+const SEED_INFIX: &str = "seed-";
 /// The temporary name of an empty directory while it is being created.
-const EMPTY: &str = ".new";
+const EMPTY_STAGING_NAME: &str = ".new";
 
 /// Returns the staging directory of one task. Its name is unique, so that no other task can mistake it for its own
 /// complete copy.
 fn staging_of(instance: &Path, order: &Order, name: &str) -> PathBuf {
     let hash = Sha256::of(format!("{} {name}", order.task)).hex();
-    instance.join(format!("{PREFIX}{INFIX}{hash:.16}"))
+    instance.join(format!("{PREFIX}{SEED_INFIX}{hash:.16}"))
 }
 
 impl DataStore {
@@ -36,7 +36,7 @@ impl DataStore {
 
     /// Deletes what earlier attempts have staged for the order's instance.
     pub(in crate::host) fn discard_seeds(&self, order: &Order, is_alive: IsAlive<'_>) {
-        let prefix = format!("{PREFIX}{INFIX}");
+        let prefix = format!("{PREFIX}{SEED_INFIX}");
         let is_seed = |path: &Path| {
             path.file_name()
                 .is_some_and(|it| it.to_string_lossy().starts_with(&prefix))
@@ -79,7 +79,7 @@ pub(super) fn create_directory(path: &Path, order: &Order, name: &str) -> Result
     let mut staging = staging_of(instance, order, name);
     if metadata(&staging)?.is_none() {
         // Create it under a temporary name, so that a crash cannot leave it with the wrong owner.
-        staging = instance.join(EMPTY);
+        staging = instance.join(EMPTY_STAGING_NAME);
         let owner = Some(&order.identity).filter(|it| it.is_switched);
         remove_tree(&staging)
             .and_then(|()| create(&staging, 0o700, owner))

@@ -1,10 +1,10 @@
 //! Inspects running tasks for `aurora doctor`, for plans, and for usage reports.
 
+mod ephemeral;
 mod libraries;
 mod open_ports;
 mod programs;
 mod recreated;
-mod unkept;
 
 use super::host::TaskHost;
 use super::release::conflicts;
@@ -107,11 +107,11 @@ fn inspect_task(
     } else {
         directory.running_since()
     };
-    let unkept::Found {
+    let ephemeral::SearchResult {
         mut all,
-        late,
+        written_after_startup,
         is_incomplete,
-    } = unkept::find(directory.path(), &order, ready_at, deadline);
+    } = ephemeral::find(directory.path(), &order, ready_at, deadline);
     all.retain(|it| it.path.len() <= PATH_BYTES_MAX);
     let mut build_directories = Vec::new();
     if !all.is_empty() && !order.container.has_image() {
@@ -138,8 +138,8 @@ fn inspect_task(
         build_directories,
         conflicts: conflicts.take(CONFLICTS_PER_TASK).collect(),
         conflict_count,
-        unkept: all.into_iter().take(PATHS_PER_TASK).collect(),
-        written_while_serving: late.filter(|it| it.len() <= PATH_BYTES_MAX),
+        ephemeral_paths: all.into_iter().take(PATHS_PER_TASK).collect(),
+        written_while_serving: written_after_startup.filter(|it| it.len() <= PATH_BYTES_MAX),
         undeclared_ports: open_ports::find(pids, &order),
         replaced_library: replaced_library.filter(|it| it.len() <= PATH_BYTES_MAX),
         is_incomplete,

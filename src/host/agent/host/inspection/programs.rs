@@ -19,7 +19,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// Programs unpack or compile other programs into these directories, and delete them again.
-const TEMPORARY: [&str; 5] = ["/dev", "/proc", "/run", "/tmp", "/var/tmp"];
+const TEMPORARY_DIRECTORIES: [&str; 5] = ["/dev", "/proc", "/run", "/tmp", "/var/tmp"];
 const PATH_BYTES_MAX: usize = 4_096;
 /// The kernel reads no more of a `#!` line.
 const SHEBANG_BYTES_MAX: u64 = 256;
@@ -29,7 +29,7 @@ pub(super) fn find_missing(pids: &[i32], work_dir: &Path) -> Option<String> {
         !path.starts_with(work_dir)
             && !path.starts_with(HOST_SANDBOX_ALIAS)
             && !path.starts_with(aurora_model::workdir::HOST_MOUNT)
-            && !TEMPORARY.iter().any(|it| path.starts_with(it))
+            && !TEMPORARY_DIRECTORIES.iter().any(|it| path.starts_with(it))
             && !path.as_os_str().as_bytes().starts_with(b"/memfd:")
     };
     let mut missing = pids

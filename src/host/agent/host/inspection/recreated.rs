@@ -4,7 +4,7 @@ use std::path::Path;
 
 /// The names of caches and temporary directories. Even databases in them are ignored: a headless browser keeps some in
 /// `.config` and `.pki`.
-const TRANSIENT: [&str; 7] = [
+const TRANSIENT_NAMES: [&str; 7] = [
     ".config",
     ".git",
     ".logs",
@@ -32,7 +32,7 @@ pub(super) fn is_transient(path: &Path) -> bool {
     is_cache
         || is_temporary
         || name.starts_with("celerybeat-schedule")
-        || TRANSIENT.contains(&&*name)
+        || TRANSIENT_NAMES.contains(&&*name)
 }
 
 /// Whether a file is a log, build output or the state of a tool.

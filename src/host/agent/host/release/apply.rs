@@ -6,7 +6,7 @@
 //!
 //! Everything blocks, and must run as the task's user.
 
-use super::directory::{Found, KeptDirectory, Version};
+use super::directory::{KeptDirectory, PathState, Version};
 use super::record::{Content, Entries, Name, Record, is_within};
 use crate::host::build_store::manifest::path;
 use aurora_executor::confined::Entry;
@@ -17,7 +17,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-const STAGING: &str = ".staging";
+const STAGING_DIRECTORY: &str = ".staging";
 /// Up to this many changes are synced one by one. Syncing the file system also waits for the writes of other jobs.
 const SINGLE_SYNCS_MAX: usize = 200;
 
@@ -41,7 +41,7 @@ struct Change<'a> {
 enum Decision {
     Change,
     Conflict,
-    Leave,
+    Keep,
 }
 
 pub(super) struct Applier<'a> {
@@ -67,7 +67,7 @@ impl Applier<'_> {
         let release = match release {
             Some(mut release) => {
                 self.dispose(record, disposable)?;
-                self.leave_out_build(&mut release)?;
+                self.reduce_build_to_mount_points(&mut release)?;
                 // A file that an earlier release removed is no longer a conflict: it now belongs to the program.
                 record
                     .conflicts
@@ -85,7 +85,7 @@ impl Applier<'_> {
             }
         };
         // One operation cannot turn a file into a directory or the reverse, so such paths are removed in a first pass.
-        if let Some(remaining) = without_changed_kinds(&record.entries, &release.entries) {
+        if let Some(remaining) = without_type_changes(&record.entries, &release.entries) {
             self.update(record, &remaining)?;
         }
         self.update(record, &release.entries)?;
@@ -93,7 +93,7 @@ impl Applier<'_> {
             let found = self.directory.find(&name)?;
             if self
                 .directory
-                .agrees(&name, &found, record.entries.get(&name))?
+                .matches_release(&name, &found, record.entries.get(&name))?
             {
                 record.conflicts.remove(&name);
             }
@@ -164,7 +164,7 @@ impl Applier<'_> {
             self.save(record)?;
         }
         for name in paths {
-            if let Found::Entry(entry, _) = self.directory.find(name)? {
+            if let PathState::Entry(entry, _) = self.directory.find(name)? {
                 self.check_cancelled()?;
                 with_write_access(&entry, || entry.remove()).map_err(named(path(name)))?;
             }
@@ -174,9 +174,9 @@ impl Applier<'_> {
 
     /// Reduces the build's directories to empty mount points. A directory whose mount would hide existing files is
     /// copied like any other instead.
-    fn leave_out_build(&self, release: &mut Release) -> io::Result<()> {
+    fn reduce_build_to_mount_points(&self, release: &mut Release) -> io::Result<()> {
         for top in release.build_directories.clone() {
-            if self.directory.is_vacant(&top)? {
+            if self.directory.is_missing_or_empty(&top)? {
                 release
                     .entries
                     .retain(|name, _| *name == top || !is_within(name, &top));
@@ -222,7 +222,7 @@ impl Applier<'_> {
                     accepted.push(name)
                 }
                 Decision::Conflict => conflicts.push(name.clone()),
-                Decision::Leave => {}
+                Decision::Keep => {}
             }
         }
         if !changes.is_empty() {
@@ -253,7 +253,7 @@ impl Applier<'_> {
     fn decide(
         &self,
         name: &[u8],
-        found: &Found,
+        found: &PathState,
         record: &Record,
         new: Option<&Content>,
     ) -> io::Result<Decision> {
@@ -265,22 +265,22 @@ impl Applier<'_> {
             return Ok(if is_directory {
                 Decision::Change
             } else {
-                Decision::Leave
+                Decision::Keep
             });
         }
         let is_mode_change = Content::is_same(old, new);
-        if !is_mode_change && directory.agrees(name, found, new)? {
-            return Ok(Decision::Leave);
+        if !is_mode_change && directory.matches_release(name, found, new)? {
+            return Ok(Decision::Keep);
         }
         if new.is_none() && record.created.contains(name) {
             return Ok(Decision::Conflict);
         }
-        let is_untouched = !matches!(found, Found::Blocked)
+        let is_untouched = !matches!(found, PathState::Blocked)
             && directory.has(name, found, old)?
             && !directory.is_journaled(name)?;
         Ok(match (is_untouched, is_mode_change) {
             (true, _) => Decision::Change,
-            (false, true) => Decision::Leave,
+            (false, true) => Decision::Keep,
             (false, false) => Decision::Conflict,
         })
     }
@@ -288,7 +288,8 @@ impl Applier<'_> {
     /// Writes the new files beside the working directory, so that a full disk changes nothing in it.
     fn stage(&self, changes: &[Change<'_>]) -> io::Result<()> {
         let root = &self.directory.root;
-        root.entry(Path::new(STAGING))?.create_directory()?;
+        root.entry(Path::new(STAGING_DIRECTORY))?
+            .create_directory()?;
         let syncs_each = changes.len() <= SINGLE_SYNCS_MAX;
         for (number, change) in changes.iter().enumerate() {
             self.check_cancelled()?;
@@ -359,7 +360,7 @@ impl Applier<'_> {
         let is_directory = found.file_type() == Some(FileType::Directory);
         let concerns_directory =
             is_directory && matches!(change.content, Some(Content::Directory) | None);
-        if matches!(found, Found::Blocked)
+        if matches!(found, PathState::Blocked)
             || !concerns_directory && found.version() != change.replaces
         {
             return Ok(false);
@@ -374,9 +375,9 @@ impl Applier<'_> {
     }
 
     fn remove_staging(&self) -> io::Result<()> {
-        match self.directory.find(STAGING.as_bytes())? {
-            Found::Entry(entry, _) => entry.remove(),
-            Found::Nothing | Found::Blocked => Ok(()),
+        match self.directory.find(STAGING_DIRECTORY.as_bytes())? {
+            PathState::Entry(entry, _) => entry.remove(),
+            PathState::Nothing | PathState::Blocked => Ok(()),
         }
     }
 
@@ -388,11 +389,11 @@ impl Applier<'_> {
 }
 
 fn staged_path(number: usize) -> PathBuf {
-    Path::new(STAGING).join(number.to_string())
+    Path::new(STAGING_DIRECTORY).join(number.to_string())
 }
 
 /// Returns `old` without the paths that change between directory and file in `new`, or `None` if there are none.
-fn without_changed_kinds(old: &Entries, new: &Entries) -> Option<Entries> {
+fn without_type_changes(old: &Entries, new: &Entries) -> Option<Entries> {
     let is_directory = |content: &Content| *content == Content::Directory;
     let mut changed = Vec::new();
     for (name, content) in old {

@@ -14,7 +14,7 @@ use std::io;
 /// file, unlike the release record.
 const FILE: &str = "conflicts";
 /// The number of paths that a failure message names.
-const NAMED_MAX: usize = 3;
+const LISTED_PATHS_MAX: usize = 3;
 
 pub(super) fn store(task: &TaskDirectory, record: &Record) -> io::Result<()> {
     if record.conflicts.is_empty() {
@@ -35,7 +35,7 @@ fn read(task: &TaskDirectory) -> Vec<(Name, Option<Content>)> {
 }
 
 /// Returns a path as its user would write it.
-fn shown(name: &[u8]) -> String {
+fn display_path(name: &[u8]) -> String {
     let name = String::from_utf8_lossy(name);
     match name.split_once('/') {
         Some((workdir::HOME, rest)) => format!("{}/{rest}", workdir::TILDE),
@@ -58,19 +58,20 @@ pub(in crate::host) fn current(
         && let Ok(directory) = super::open(shared, order, data)
     {
         all.retain(|(name, content)| {
-            let agrees = || directory.agrees(name, &directory.find(name)?, content.as_ref());
-            !as_user(&order.identity, agrees).unwrap_or(false)
+            let matches_release =
+                || directory.matches_release(name, &directory.find(name)?, content.as_ref());
+            !as_user(&order.identity, matches_release).unwrap_or(false)
         });
     }
-    all.iter().map(|it| shown(&it.0)).collect()
+    all.iter().map(|it| display_path(&it.0)).collect()
 }
 
 /// Describes the conflicts for the message of a failed task, because no inspection finds them once the task has ended.
 fn failure_hint(conflicts: &BTreeSet<Name>) -> String {
-    let first = conflicts.iter().take(NAMED_MAX);
-    let mut names = Vec::from_iter(first.map(|it| escape_line(&shown(it))));
-    if conflicts.len() > NAMED_MAX {
-        names.push(format!("{} more", conflicts.len() - NAMED_MAX));
+    let first = conflicts.iter().take(LISTED_PATHS_MAX);
+    let mut names = Vec::from_iter(first.map(|it| escape_line(&display_path(it))));
+    if conflicts.len() > LISTED_PATHS_MAX {
+        names.push(format!("{} more", conflicts.len() - LISTED_PATHS_MAX));
     }
     format!(
         "It had the program's version of these files, which a release has changed too: {}.",

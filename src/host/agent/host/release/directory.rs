@@ -14,14 +14,14 @@ use std::path::Path;
 
 /// What the directory has at one path.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum PathState {
     Nothing,
     /// The path is unreachable: a parent is a file, a symlink or a mount point, or cannot be entered.
     Blocked,
     Entry(Entry, Box<Stat>),
 }
 
-impl Found {
+impl PathState {
     pub(super) fn stat(&self) -> Option<&Stat> {
         match self {
             Self::Entry(_, stat) => Some(stat),
@@ -81,7 +81,7 @@ impl KeptDirectory {
             let is_own = [TEMPORARY_FILE, "lost+found"]
                 .iter()
                 .any(|it| it.as_bytes() == name);
-            if !is_own && !self.is_vacant(&name)? {
+            if !is_own && !self.is_missing_or_empty(&name)? {
                 return Ok(false);
             }
         }
@@ -89,7 +89,7 @@ impl KeptDirectory {
     }
 
     /// Whether a path is missing or an empty directory.
-    pub(super) fn is_vacant(&self, name: &[u8]) -> io::Result<bool> {
+    pub(super) fn is_missing_or_empty(&self, name: &[u8]) -> io::Result<bool> {
         Ok(match self.find(name)?.file_type() {
             None => true,
             Some(FileType::Directory) => self.names_in(name).is_ok_and(|it| it.is_empty()),
@@ -106,19 +106,21 @@ impl KeptDirectory {
         Ok(names)
     }
 
-    pub(super) fn find(&self, name: &[u8]) -> io::Result<Found> {
+    pub(super) fn find(&self, name: &[u8]) -> io::Result<PathState> {
         let error = match self.root.entry(path(name)) {
             Ok(entry) => {
                 return Ok(match entry.stat() {
-                    Some(stat) => Found::Entry(entry, Box::new(stat)),
-                    None => Found::Nothing,
+                    Some(stat) => PathState::Entry(entry, Box::new(stat)),
+                    None => PathState::Nothing,
                 });
             }
             Err(error) => error,
         };
         match Errno::from_io_error(&error) {
-            Some(Errno::NOENT) => Ok(Found::Nothing),
-            Some(Errno::NOTDIR | Errno::LOOP | Errno::XDEV | Errno::ACCESS) => Ok(Found::Blocked),
+            Some(Errno::NOENT) => Ok(PathState::Nothing),
+            Some(Errno::NOTDIR | Errno::LOOP | Errno::XDEV | Errno::ACCESS) => {
+                Ok(PathState::Blocked)
+            }
             _ => Err(error),
         }
     }
@@ -127,10 +129,10 @@ impl KeptDirectory {
     pub(super) fn has(
         &self,
         name: &[u8],
-        found: &Found,
+        found: &PathState,
         content: Option<&Content>,
     ) -> io::Result<bool> {
-        let (Found::Entry(entry, stat), Some(content)) = (found, content) else {
+        let (PathState::Entry(entry, stat), Some(content)) = (found, content) else {
             return Ok(found.stat().is_none() && content.is_none());
         };
         let kind = FileType::from_raw_mode(stat.st_mode);
@@ -181,10 +183,10 @@ impl KeptDirectory {
     }
 
     /// Whether the directory has the release's version of a path, so that there is no conflict.
-    pub(super) fn agrees(
+    pub(super) fn matches_release(
         &self,
         name: &[u8],
-        found: &Found,
+        found: &PathState,
         content: Option<&Content>,
     ) -> io::Result<bool> {
         if found.stat().is_some() && self.is_journaled(name)? {

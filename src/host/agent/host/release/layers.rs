@@ -19,7 +19,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 /// Python rewrites its bytecode when a source file's timestamp changes, so the build's copy would always conflict.
-const BYTECODE: &str = "__pycache__";
+const PYTHON_BYTECODE_DIRECTORY: &str = "__pycache__";
 
 /// The layers of one task. All paths are relative to its sandbox.
 pub(in crate::host) struct Layers<'a> {
@@ -34,9 +34,9 @@ pub(in crate::host) struct Layers<'a> {
 }
 
 /// The open directories of an overlay, topmost first.
-pub(super) struct Trees(pub(super) Vec<Root>);
+pub(super) struct OverlayDirectories(pub(super) Vec<Root>);
 
-impl Trees {
+impl OverlayDirectories {
     /// Opens a file from the merged listing of the directories.
     pub(super) fn open_file(&self, path: &Path) -> io::Result<File> {
         for tree in &self.0 {
@@ -93,9 +93,9 @@ impl<'a> Layers<'a> {
         self.uploads.iter().chain(&self.results)
     }
 
-    pub(super) fn open(&self) -> io::Result<Trees> {
+    pub(super) fn open(&self) -> io::Result<OverlayDirectories> {
         let open = |layer: &String| Ok(Root::beneath(&self.store.tree(layer))?.without_symlinks());
-        Ok(Trees(
+        Ok(OverlayDirectories(
             self.all().rev().map(open).collect::<io::Result<_>>()?,
         ))
     }
@@ -153,7 +153,10 @@ impl<'a> Layers<'a> {
         {
             let mut inner = listing.below(path);
             let is_filled = inner.any(|(_, it)| !matches!(it.kind, Kind::Directory { .. }));
-            if is_filled && !path.ends_with(BYTECODE) && !self.store.has_path(&self.uploads, path) {
+            if is_filled
+                && !path.ends_with(PYTHON_BYTECODE_DIRECTORY)
+                && !self.store.has_path(&self.uploads, path)
+            {
                 found.insert(path.to_owned());
             }
         }
@@ -169,7 +172,7 @@ impl<'a> Layers<'a> {
             mode: 0o600,
         };
         for path in task_files {
-            for parent in path.ancestors().skip(1).filter(|it| is_inner(it)) {
+            for parent in path.ancestors().skip(1).filter(|it| is_below_top_level(it)) {
                 entries.insert(name_of(parent), Content::Directory);
             }
             entries.insert(name_of(&path), mount_point.clone());
@@ -212,7 +215,7 @@ impl<'a> Layers<'a> {
 }
 
 /// Whether a path is inside the working directory or `HOME`, rather than one of these two directories itself.
-fn is_inner(path: &Path) -> bool {
+fn is_below_top_level(path: &Path) -> bool {
     path.iter().nth(1).is_some()
 }
 
@@ -220,7 +223,7 @@ fn is_inner(path: &Path) -> bool {
 pub(super) fn entries_of(listing: &Manifest) -> Entries {
     let mut entries = Entries::new();
     for (path, item) in listing.below(Path::new("")) {
-        if !is_inner(path) || path.iter().any(|it| it == BYTECODE) {
+        if !is_below_top_level(path) || path.iter().any(|it| it == PYTHON_BYTECODE_DIRECTORY) {
             continue;
         }
         let content = match &item.kind {

@@ -99,7 +99,7 @@ pub(super) async fn enter(builder: &Builder<'_>) -> Result<(), Unbuilt> {
     let Some(data) = builder.order.runtime.kept_workdir().cloned() else {
         return Ok(());
     };
-    if applies(builder.order, &data) {
+    if applies_release(builder.order, &data) {
         unpack(builder).await?;
     }
     let activity = format!("Applying the release to data '{}'", data.name);
@@ -110,7 +110,7 @@ pub(super) async fn enter(builder: &Builder<'_>) -> Result<(), Unbuilt> {
 }
 
 /// Whether a task applies its release to `data`. `aurora run` applies it only to a directory that the run creates.
-fn applies(order: &Order, data: &DataDirectory) -> bool {
+fn applies_release(order: &Order, data: &DataDirectory) -> bool {
     let is_service = order.runtime.kind() == TaskKind::Regular;
     data.of.is_none() && (is_service || !order.existing_data.contains(&data.name))
 }
@@ -185,9 +185,9 @@ fn prepare(
         Err(_) if runtime.kind() == TaskKind::Run => {
             return as_user(user, || directory.create_layout());
         }
-        Err(error) => return Err(without_record(order, data, &error)),
+        Err(error) => return Err(unreadable_record_error(order, data, &error)),
     };
-    if applies(order, data) {
+    if applies_release(order, data) {
         let layers = Layers::of(&shared.builds, task, order);
         let release = if layers.id() == record.id {
             None
@@ -213,7 +213,7 @@ fn prepare(
     task.write_file(paths::BUILD_DIRECTORIES, &list)
 }
 
-fn without_record(order: &Order, data: &DataDirectory, error: &io::Error) -> io::Error {
+fn unreadable_record_error(order: &Order, data: &DataDirectory, error: &io::Error) -> io::Error {
     let name = &data.name;
     let job = data.of.as_deref().unwrap_or(&order.job);
     io::Error::other(format!(

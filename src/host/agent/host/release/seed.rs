@@ -2,7 +2,7 @@
 //! files. Everything blocks.
 
 use super::directory::KeptDirectory;
-use super::layers::{Layers, Trees, entries_of};
+use super::layers::{Layers, OverlayDirectories, entries_of};
 use super::record::Record;
 use crate::host::build_store::layers::scan;
 use crate::host::build_store::manifest::{Kind, Manifest, Removals};
@@ -18,15 +18,15 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 /// The files of a sandbox, as its task saw them.
-struct View {
+struct SandboxView {
     listing: Manifest,
-    trees: Trees,
+    trees: OverlayDirectories,
     layout: SandboxLayout,
 }
 
 /// An instance's last task.
 struct OldTask {
-    view: View,
+    view: SandboxView,
     release: Manifest,
     build_directories: Vec<PathBuf>,
 }
@@ -51,7 +51,7 @@ impl Selection {
     }
 
     /// Selects what a sandbox has at the path of a `Data`, which covers both its working directory and `HOME`.
-    fn at_link(view: &View, link: &DataLink) -> Option<Self> {
+    fn at_link(view: &SandboxView, link: &DataLink) -> Option<Self> {
         let mut found: Option<Self> = None;
         for directory in view.layout.directories() {
             let from = directory.join(&link.path);
@@ -104,7 +104,7 @@ impl Selection {
         selection
     }
 
-    fn copy(&self, trees: &Trees, to: &Root) -> io::Result<()> {
+    fn copy(&self, trees: &OverlayDirectories, to: &Root) -> io::Result<()> {
         self.listing
             .write(to, Removals::Apply, &mut |path, size, file| {
                 let source = trees.open_file(&self.sources[path])?;
@@ -144,7 +144,7 @@ impl OldTask {
             .0
             .insert(0, Root::beneath(&directory.sandbox())?.without_symlinks());
         Ok(Self {
-            view: View {
+            view: SandboxView {
                 listing,
                 trees,
                 layout,
@@ -188,7 +188,7 @@ pub(super) fn stage(
         .map(|(order, directory)| OldTask::read(shared, &directory, &order))
         .transpose()?;
     let user = &order.identity;
-    let copy = |name, selection: Selection, view: &View| {
+    let copy = |name, selection: Selection, view: &SandboxView| {
         shared.data.seed(order, name, |to| {
             as_user(user, || selection.copy(&view.trees, &to.without_symlinks()))
         })
@@ -221,7 +221,7 @@ fn release_with(
     order: &Order,
     task: &TaskDirectory,
     link: &DataLink,
-) -> io::Result<Option<View>> {
+) -> io::Result<Option<SandboxView>> {
     let layout = SandboxLayout::of(order);
     let layers = Layers::of(&shared.builds, task, order);
     if !layout
@@ -231,7 +231,7 @@ fn release_with(
     {
         return Ok(None);
     }
-    Ok(Some(View {
+    Ok(Some(SandboxView {
         listing: layers.list()?.0,
         trees: layers.open()?,
         layout,

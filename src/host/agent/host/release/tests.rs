@@ -341,7 +341,7 @@ fn applying_agrees_with_the_model_despite_interruptions() {
 }
 
 #[test]
-fn mode_and_times_are_no_change_and_a_new_file_has_the_current_time() {
+fn mode_and_timestamps_are_ignored_and_a_new_file_has_the_current_time() {
     let site = Site::new();
     site.apply(&[("lib/code", "one")]);
     File::open(site.path("lib/code"))

@@ -185,7 +185,7 @@ fn answer(world: &mut World, status: Option<u16>) -> Duration {
         .then(|| "failed".to_owned());
     let failure = world
         .supervisor
-        .weigh_probe(world.now, CheckId(0), status, failure);
+        .record_probe_status(world.now, CheckId(0), status, failure);
     world.complete_check(0, failure.as_deref());
     let start = world.now;
     while world.open.is_empty() && world.tick() {}

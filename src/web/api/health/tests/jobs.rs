@@ -286,7 +286,7 @@ fn successful_cron_run_clears_failure_and_kill_is_not_one() {
 }
 
 #[test]
-fn cron_run_that_the_next_one_killed_says_so() {
+fn cron_run_killed_by_the_next_run_reports_that_cause() {
     let mut cluster = Cluster::new();
     cluster.add_tasks(&[(S::Killed, -1, Some(Cause::CronCollision))]);
     cluster.set_cron_runs(&[ended(1)]);

@@ -143,7 +143,7 @@ fn warning_that_becomes_critical_is_sent_again_but_not_while_it_flaps() {
 }
 
 #[test]
-fn warning_that_is_on_its_way_does_not_replace_the_critical_message() {
+fn warning_in_delivery_does_not_replace_the_critical_message() {
     let Monitor {
         mut tracker,
         tables,

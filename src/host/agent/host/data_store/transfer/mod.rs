@@ -75,7 +75,7 @@ impl Move<'_> {
         store.make_room(order, is_alive);
         store.add_reader(order);
         let result = match order.runtime.incoming().and_then(|it| it.copy_of.as_ref()) {
-            Some(source) => self.copy_sibling(source, &instance),
+            Some(source) => self.copy_from_other_job(source, &instance),
             None => self.receive(&instance),
         };
         store.readers.remove(&TaskId::new(&order.task));
@@ -143,13 +143,18 @@ impl Move<'_> {
     }
 
     /// Installs copies of another job's directories. They get new identities, and the originals stay.
-    fn copy_sibling(&self, source: &SiblingInstance, instance: &Path) -> Result<String, MoveError> {
+    fn copy_from_other_job(
+        &self,
+        source: &SiblingInstance,
+        instance: &Path,
+    ) -> Result<String, MoveError> {
         let store = self.store;
         let order = self.order;
         let incoming = order.runtime.incoming().expect("the task installs");
         let job = [&*order.role, &order.environment, &source.job];
         let original = instance_path(&store.root, job, source.instance);
-        let before = store.idle_stamps(&original, &incoming.filled, self.is_alive)?;
+        let before =
+            store.stamps_of_idle_directories(&original, &incoming.filled, self.is_alive)?;
         store.check_parents(instance)?;
         let staging = create_staging(instance, incoming)?;
         let barrier = parents::barrier_of(&original);

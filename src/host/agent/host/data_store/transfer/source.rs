@@ -67,7 +67,7 @@ impl DataStore {
     }
 
     /// Like [`Self::stamps`], but rejects directories that are in use.
-    pub(super) fn idle_stamps(
+    pub(super) fn stamps_of_idle_directories(
         &self,
         instance: &Path,
         names: &[String],
@@ -93,7 +93,7 @@ impl DataStore {
         is_alive: IsAlive<'_>,
     ) -> Result<Original, OpenError> {
         Ok(Original {
-            directories: self.idle_stamps(instance, &call.names, is_alive)?,
+            directories: self.stamps_of_idle_directories(instance, &call.names, is_alive)?,
             user: crate::os::identity_of(user, true)
                 .ok()
                 .map(|it| (it.uid, it.gid)),

@@ -1,10 +1,10 @@
 //! Counts a series as the forwarders would, and passes the counts to the watch and to the log of the service.
 
 use super::series::{Case, Request};
-use crate::requests::{Failing, RequestLog};
+use crate::requests::{Incident, RequestLog};
 use crate::update::{Evidence, Verdict};
 use aurora_base::clock::Instant;
-use aurora_model::{KnownRequests, Outcomes, RequestEnd, Traffic, Visit};
+use aurora_model::{KnownRequests, Outcomes, ProbeResult, RequestEnd, Traffic};
 use std::time::Duration;
 
 const WATCH: Duration = Duration::from_secs(10);
@@ -56,7 +56,7 @@ fn counts(mut requests: Vec<Request>, hosts: usize) -> Vec<Count> {
             RequestEnd::Truncated(_) => traffic = Traffic::of_response(200),
             RequestEnd::Closed if is_delayed => traffic.dropped = 1,
             RequestEnd::Closed => traffic.unanswered = 1,
-            RequestEnd::GivenUp if waited < Traffic::PATIENCE => traffic.abandoned = 1,
+            RequestEnd::GivenUp if waited < Traffic::LONG_POLL_MIN => traffic.abandoned = 1,
             RequestEnd::GivenUp => traffic.expired = 1,
         }
         traffic.durations.record(waited, traffic.responses);
@@ -77,15 +77,15 @@ fn counts(mut requests: Vec<Request>, hosts: usize) -> Vec<Count> {
 /// Returns the second in which the watch rolls back, if it does.
 fn watch(case: &Case, counts: &[Count], hosts: usize) -> Option<f64> {
     let probe = |at| {
-        Some(Visit {
+        Some(ProbeResult {
             status: case.home_page(at),
             is_loop: false,
         })
     };
     let mut evidence = Evidence {
         probes_home_page: true,
-        old_visit: probe(-1.0),
-        new_visit: probe(0.0),
+        old_probe: probe(-1.0),
+        new_probe: probe(0.0),
         ..Evidence::default()
     };
     let (before, after) = counts.split_at(counts.partition_point(|it| it.at < 0.0));
@@ -157,7 +157,7 @@ pub(super) fn replay(case: &Case, seed: u64, visits_per_minute: f64) -> Replay {
         for (version, outcomes) in [1, newest].into_iter().zip(std::mem::take(report)) {
             log.record(now, version, outcomes, current);
         }
-        let is_current = |it: &Failing| second >= 0 && it.version == newest;
+        let is_current = |it: &Incident| second >= 0 && it.version == newest;
         if log.failing().is_some_and(is_current) {
             replay.react(Reaction::Problem, second as f64);
         } else {

@@ -2,11 +2,11 @@
 
 use crate::inspection::{self, Inspected};
 use aurora_base::terminal::escape_line;
-use aurora_engine::view::{can_seed, missed_task};
+use aurora_engine::view::{can_seed, last_task_not_copied};
 use aurora_model::{DataDirectory, DataLink, RuntimeConfig, ScheduledTask, TaskConfig};
 use aurora_policy::validate::kept_workdir;
 use aurora_protocol::inspection::{
-    DATABASE_NOTE, FILES_NOTE, Findings, INCOMPLETE_NOTE, Unkept, UnkeptKind,
+    DATABASE_NOTE, EphemeralKind, EphemeralPath, FILES_NOTE, Findings, INCOMPLETE_NOTE,
 };
 use aurora_storage::Tables;
 use aurora_thrift::api::Problem;
@@ -18,19 +18,19 @@ pub(crate) const FILES_SUMMARY: &str = "has written files that the next deploy o
 /// Returns the note on the first task with a database, or else on the first with other files. A plan passes the job's
 /// `next` configuration and instance count.
 pub(super) fn note(results: &[Inspected<'_>], next: Option<(&TaskConfig, u32)>) -> Option<Problem> {
-    let affected = results.iter().filter(|it| !it.1.unkept.is_empty());
+    let affected = results.iter().filter(|it| !it.1.ephemeral_paths.is_empty());
     let (task, found) = affected
         .clone()
         .min_by_key(|it| (it.1.database().is_none(), it.1.user_data().is_none()))?;
     let mut detail = format!(
         "instance {} has written {} outside a data directory, and loses that when its task is replaced or stopped",
         task.instance,
-        describe_all(&found.unkept)
+        describe_all(&found.ephemeral_paths)
     );
     // The length of the list is limited, so it may lack the path that matters.
     let is_listed = |path: &str| {
         found
-            .unkept
+            .ephemeral_paths
             .iter()
             .any(|it| Path::new(path).starts_with(&it.path))
     };
@@ -72,8 +72,8 @@ pub(super) fn incomplete_note(results: &[Inspected<'_>]) -> Option<Problem> {
 }
 
 /// Returns the warning for a service that gets new data while none of its tasks is running.
-pub(super) fn missed_takeover(tables: &Tables, next: &TaskConfig) -> Option<String> {
-    let task = missed_task(tables, next)?;
+pub(super) fn uncopied_files_warning(tables: &Tables, next: &TaskConfig) -> Option<String> {
+    let task = last_task_not_copied(tables, next)?;
     Some(format!(
         "the service is not running, so its new data takes over no files. To keep what it has written, copy that with \
          'aurora task cp --task {} {}/{}:PATH .'; data.md in the manual has the steps.",
@@ -84,48 +84,51 @@ pub(super) fn missed_takeover(tables: &Tables, next: &TaskConfig) -> Option<Stri
 }
 
 /// Removes from a task's findings the paths that are copied into new data at these `links`, and returns those paths.
-pub(super) fn take_seeded(found: &mut Findings, links: &[&DataLink]) -> Vec<Unkept> {
+pub(super) fn take_seeded(found: &mut Findings, links: &[&DataLink]) -> Vec<EphemeralPath> {
     let is_covered = |path: &str, is_file: bool| {
         let inner = Path::new(without_home(path));
         links
             .iter()
             .any(|link| match inner.strip_prefix(&link.path) {
-                _ if link.is_workdir() => found.is_keepable(path),
+                _ if link.is_workdir() => found.is_covered_by_kept_workdir(path),
                 Ok(rest) if rest.as_os_str().is_empty() => link.is_file == is_file,
                 Ok(_) => !link.is_file,
                 Err(_) => false,
             })
     };
-    let all = found.unkept.iter().cloned();
+    let all = found.ephemeral_paths.iter().cloned();
     let (seeded, lost) = all.partition(|it| is_covered(&it.path, is_file(it)));
     let late = found.written_while_serving.clone();
     found.written_while_serving = late.filter(|it| !is_covered(it, true) && !is_covered(it, false));
-    found.unkept = lost;
+    found.ephemeral_paths = lost;
     seeded
 }
 
-fn is_file(unkept: &Unkept) -> bool {
-    matches!(unkept.kind, UnkeptKind::Database | UnkeptKind::File)
+fn is_file(ephemeral: &EphemeralPath) -> bool {
+    matches!(
+        ephemeral.kind,
+        EphemeralKind::Database | EphemeralKind::File
+    )
 }
 
-pub(super) fn describe_all<'a>(all: impl IntoIterator<Item = &'a Unkept>) -> String {
+pub(super) fn describe_all<'a>(all: impl IntoIterator<Item = &'a EphemeralPath>) -> String {
     Vec::from_iter(all.into_iter().map(describe)).join(", ")
 }
 
-fn describe(unkept: &Unkept) -> String {
-    let what = match unkept.kind {
-        UnkeptKind::Database => "the SQLite database",
-        UnkeptKind::Directory | UnkeptKind::MixedDirectory => "files in",
-        UnkeptKind::ServerDatabase => "the database in",
-        UnkeptKind::File => "the file",
+fn describe(ephemeral: &EphemeralPath) -> String {
+    let what = match ephemeral.kind {
+        EphemeralKind::Database => "the SQLite database",
+        EphemeralKind::Directory | EphemeralKind::MixedDirectory => "files in",
+        EphemeralKind::ServerDatabase => "the database in",
+        EphemeralKind::File => "the file",
     };
-    format!("{what} {}", escape_line(&unkept.path))
+    format!("{what} {}", escape_line(&ephemeral.path))
 }
 
 fn remedy(task: &ScheduledTask, found: &Findings, next: &TaskConfig, instances: u32) -> String {
-    let all = &found.unkept;
-    let is_within = |inner: &Unkept, outer: &Unkept| {
-        outer.kind == UnkeptKind::Directory
+    let all = &found.ephemeral_paths;
+    let is_within = |inner: &EphemeralPath, outer: &EphemeralPath| {
+        outer.kind == EphemeralKind::Directory
             && inner != outer
             && Path::new(&inner.path).starts_with(&outer.path)
     };
@@ -133,24 +136,28 @@ fn remedy(task: &ScheduledTask, found: &Findings, next: &TaskConfig, instances: 
         all.iter()
             .filter(|it| !all.iter().any(|outer| is_within(it, outer))),
     );
-    let mut remedy = way_to_save(task, outermost[0]);
+    let mut remedy = download_advice(task, outermost[0]);
     if let [_, others @ ..] = &outermost[..]
         && !others.is_empty()
     {
-        let paths = Vec::from_iter(others.iter().map(|it| plain(&it.path))).join(", ");
+        let paths =
+            Vec::from_iter(others.iter().map(|it| path_or_placeholder(&it.path))).join(", ");
         remedy += &format!(". Save {paths} too, each with a command of its own");
     }
-    let is_keepable = outermost.iter().all(|it| found.is_keepable(&it.path));
-    if is_keepable && let Some(data) = workdir_data(task, next, instances) {
+    let is_covered_by_kept_workdir = outermost
+        .iter()
+        .all(|it| found.is_covered_by_kept_workdir(&it.path));
+    if is_covered_by_kept_workdir && let Some(data) = workdir_data(task, next, instances) {
         return format!(
             "To keep its working directory, add {data} to the job's data, and deploy while this task runs. The plan \
              says whether it takes over these files. Otherwise: {remedy}.{}",
             disposable_advice(found, &next.runtime)
         );
     }
-    let is_linked = |it: &&Unkept| {
+    let is_linked = |it: &&EphemeralPath| {
         let mut links = next.runtime.data_links();
-        let is_in_workdir = next.runtime.kept_workdir().is_some() && found.is_keepable(&it.path);
+        let is_in_workdir =
+            next.runtime.kept_workdir().is_some() && found.is_covered_by_kept_workdir(&it.path);
         is_in_workdir
             || links.any(|(_, link)| Path::new(without_home(&it.path)).starts_with(&link.path))
     };
@@ -163,7 +170,7 @@ fn remedy(task: &ScheduledTask, found: &Findings, next: &TaskConfig, instances: 
          upload a file such as .gitkeep in it"
             .to_owned()
     } else {
-        way_to_keep(&outermost, found, &next.runtime)
+        persistence_advice(&outermost, found, &next.runtime)
     };
     format!(
         "{remedy}. To keep it, {way}.{}",
@@ -186,7 +193,11 @@ fn workdir_data(task: &ScheduledTask, next: &TaskConfig, instances: u32) -> Opti
     (is_possible && can_seed(&task.config, &kept)).then(|| format!("Data('{name}', '.')"))
 }
 
-fn way_to_keep(outermost: &[&Unkept], found: &Findings, next: &RuntimeConfig) -> String {
+fn persistence_advice(
+    outermost: &[&EphemeralPath],
+    found: &Findings,
+    next: &RuntimeConfig,
+) -> String {
     let suggestions = Vec::from_iter(outermost.iter().map(|it| data_for(next, found, it)));
     let mut fields = Vec::new();
     for field in suggestions.iter().flatten() {
@@ -210,7 +221,7 @@ fn way_to_keep(outermost: &[&Unkept], found: &Findings, next: &RuntimeConfig) ->
         .iter()
         .zip(&suggestions)
         .filter(|it| it.1.is_some());
-    if suggested.any(|it| is_among_release(it.0)) {
+    if suggested.any(|it| is_in_release_directory(it.0)) {
         way += ". Deploys do not update the files in a Data, so if it would have code, declare a subdirectory instead";
     }
     way
@@ -222,24 +233,29 @@ fn disposable_advice(found: &Findings, next: &RuntimeConfig) -> String {
         return String::new();
     }
     let mut paths = Vec::from_iter(next.disposable.iter().map(|it| escape_line(it)));
-    paths.extend(found.unkept.iter().map(|it| plain(&it.path).to_owned()));
+    paths.extend(
+        found
+            .ephemeral_paths
+            .iter()
+            .map(|it| path_or_placeholder(&it.path).to_owned()),
+    );
     format!(
         " If it may be lost, set disposable=['{}'].",
         paths.join("', '")
     )
 }
 
-fn way_to_save(task: &ScheduledTask, unkept: &Unkept) -> String {
-    let source = plain(&unkept.path);
+fn download_advice(task: &ScheduledTask, ephemeral: &EphemeralPath) -> String {
+    let source = path_or_placeholder(&ephemeral.path);
     let instance = format!("{}/{}", task.job(), task.instance);
     // With `--task`, the command still reads this sandbox after the instance has got a new task.
     let mut copy = format!("'aurora task cp --task {} {instance}:{source} .'", task.id);
-    if unkept.kind == UnkeptKind::Database {
+    if ephemeral.kind == EphemeralKind::Database {
         copy += &format!(", and likewise any {source}-wal");
     }
-    let is_server = unkept.kind == UnkeptKind::ServerDatabase;
+    let is_server = ephemeral.kind == EphemeralKind::ServerDatabase;
     // Only a task's sandbox outlives the task; its changes to an image do not.
-    if unkept.path.starts_with('/') {
+    if ephemeral.path.starts_with('/') {
         let way = if is_server {
             format!("dump it with 'aurora exec {instance}'")
         } else {
@@ -258,21 +274,21 @@ fn way_to_save(task: &ScheduledTask, unkept: &Unkept) -> String {
 }
 
 /// Whether the path is below a top-level directory that also has files of the release.
-fn is_among_release(unkept: &Unkept) -> bool {
-    match unkept.kind {
-        UnkeptKind::MixedDirectory => true,
-        UnkeptKind::File => without_home(&unkept.path).contains('/'),
-        UnkeptKind::Database | UnkeptKind::Directory | UnkeptKind::ServerDatabase => false,
+fn is_in_release_directory(ephemeral: &EphemeralPath) -> bool {
+    match ephemeral.kind {
+        EphemeralKind::MixedDirectory => true,
+        EphemeralKind::File => without_home(&ephemeral.path).contains('/'),
+        EphemeralKind::Database | EphemeralKind::Directory | EphemeralKind::ServerDatabase => false,
     }
 }
 
 /// Returns the `Data` that would keep a path, if there is one.
-fn data_for(next: &RuntimeConfig, found: &Findings, unkept: &Unkept) -> Option<String> {
+fn data_for(next: &RuntimeConfig, found: &Findings, ephemeral: &EphemeralPath) -> Option<String> {
     let mut link = DataLink {
-        path: without_home(plain(&unkept.path)).to_owned(),
-        is_file: is_file(unkept),
+        path: without_home(path_or_placeholder(&ephemeral.path)).to_owned(),
+        is_file: is_file(ephemeral),
     };
-    if is_among_release(unkept) {
+    if is_in_release_directory(ephemeral) {
         // Only in edition 3 does a new data directory start with a copy of the files that it hides.
         if !next.has_clean_workdir || link.path.starts_with('/') {
             return None;
@@ -284,7 +300,7 @@ fn data_for(next: &RuntimeConfig, found: &Findings, unkept: &Unkept) -> Option<S
         };
         let top = directory.split('/').next()?;
         // A data directory at a path of the build would keep the old build's code forever.
-        if found.is_keepable(top) {
+        if found.is_covered_by_kept_workdir(top) {
             link.path = top.to_owned();
         } else if directory != top {
             link.path = directory.to_owned();
@@ -292,7 +308,7 @@ fn data_for(next: &RuntimeConfig, found: &Findings, unkept: &Unkept) -> Option<S
             return None;
         }
         link.is_file = false;
-    } else if unkept.kind == UnkeptKind::File {
+    } else if ephemeral.kind == EphemeralKind::File {
         // Programs other than SQLite often save a file by renaming a new file over it, which a data link does not
         // allow.
         return None;
@@ -320,7 +336,7 @@ fn without_home(path: &str) -> &str {
 
 /// Returns a path that is safe to show in advice. The task chooses the path, and someone may paste it into a shell or a
 /// job file.
-fn plain(path: &str) -> &str {
+fn path_or_placeholder(path: &str) -> &str {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "/._-".contains(it);
     if without_home(path).chars().all(is_plain) {
         path
@@ -332,26 +348,26 @@ fn plain(path: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use UnkeptKind::{Database, Directory, File, MixedDirectory};
+    use EphemeralKind::{Database, Directory, File, MixedDirectory};
     use aurora_model::ScheduleStatus;
     use aurora_testkit::tasks;
 
-    fn remedy_for(found: &[(UnkeptKind, &str)]) -> String {
+    fn remedy_for(found: &[(EphemeralKind, &str)]) -> String {
         remedy_in_layout(found, false)
     }
 
-    fn remedy_in_layout(found: &[(UnkeptKind, &str)], has_clean_workdir: bool) -> String {
+    fn remedy_in_layout(found: &[(EphemeralKind, &str)], has_clean_workdir: bool) -> String {
         let mut task = (*tasks::task(0, ScheduleStatus::Running, 0, |_| {})).clone();
         let data = DataDirectory::new("d".into(), Some("linked.json".into()), None);
         let runtime = &mut std::sync::Arc::make_mut(&mut task.config).runtime;
         runtime.data = vec![data];
         runtime.has_clean_workdir = has_clean_workdir;
-        let unkept = |it: &(UnkeptKind, &str)| Unkept {
+        let ephemeral = |it: &(EphemeralKind, &str)| EphemeralPath {
             kind: it.0,
             path: it.1.to_owned(),
         };
         let found = Findings {
-            unkept: found.iter().map(unkept).collect(),
+            ephemeral_paths: found.iter().map(ephemeral).collect(),
             build_directories: vec!["dist".to_owned()],
             ..Findings::default()
         };
@@ -373,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn every_path_is_to_be_saved() {
+    fn remedy_saves_every_path() {
         let remedy = remedy_for(&[
             (Directory, "sessions"),
             (Directory, "media"),
@@ -388,7 +404,7 @@ mod tests {
     #[test]
     fn files_in_an_image_are_saved_while_the_task_runs() {
         for (kind, way) in [
-            (UnkeptKind::ServerDatabase, "dump it with 'aurora exec"),
+            (EphemeralKind::ServerDatabase, "dump it with 'aurora exec"),
             (Database, "save it with 'aurora task cp"),
             (Directory, "save it with 'aurora task cp"),
         ] {
@@ -402,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn top_level_directory_is_suggested_unless_it_is_the_builds() {
+    fn top_level_directory_is_suggested_unless_it_belongs_to_the_build() {
         for (found, expected) in [
             (
                 (MixedDirectory, "static/uploads"),
@@ -431,7 +447,7 @@ mod tests {
                 &[(Database, "storage/a.db"), (Directory, "storage")],
                 "add Data('storage', 'storage') to",
             ),
-            (&[(UnkeptKind::ServerDatabase, "pg")], "Data('pg', 'pg')"),
+            (&[(EphemeralKind::ServerDatabase, "pg")], "Data('pg', 'pg')"),
             (&[(Directory, "index.ms")], "Data('index', 'index.ms/')"),
             (&[(Directory, ".data")], "Data('data', '.data')"),
             (&[(Directory, "/app/files")], "Data('files', '/app/files')"),

@@ -9,7 +9,7 @@ use aurora_executor::layout::SandboxLayout;
 use aurora_executor::paths;
 use aurora_executor::root::RootSpec;
 use aurora_model::{RuntimeConfig, workdir};
-use aurora_protocol::inspection::{SQLITE_JOURNALS, Unkept, UnkeptKind, is_sqlite};
+use aurora_protocol::inspection::{EphemeralKind, EphemeralPath, SQLITE_JOURNALS, is_sqlite};
 use aurora_protocol::order::Order;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, lstat, openat, statat};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,23 +27,26 @@ const ENTRIES_MAX: usize = 5_000;
 /// recreates.
 const WARM_UP_SECS: i64 = 10;
 /// Files at the top of the directories of PostgreSQL, MySQL and MongoDB.
-const SERVER_FILES: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
+const DATABASE_SERVER_FILES: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
 
 /// The result of a search.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct SearchResult {
     /// All paths that were found, with databases first.
-    pub(super) all: BTreeSet<Unkept>,
+    pub(super) all: BTreeSet<EphemeralPath>,
     /// A path that was written after the task's start-up.
-    pub(super) late: Option<String>,
+    pub(super) written_after_startup: Option<String>,
     /// Whether the search reached its limit on entries or time.
     pub(super) is_incomplete: bool,
 }
 
-impl Found {
+impl SearchResult {
     fn extend(&mut self, other: Self) {
         self.all.extend(other.all);
-        self.late = self.late.take().or(other.late);
+        self.written_after_startup = self
+            .written_after_startup
+            .take()
+            .or(other.written_after_startup);
         self.is_incomplete |= other.is_incomplete;
     }
 }
@@ -54,11 +57,11 @@ pub(super) fn find(
     order: &Order,
     ready_at: Option<Timestamp>,
     deadline: Instant,
-) -> Found {
+) -> SearchResult {
     // The lock file's timestamp is the task's start time: the file is created after the sandbox has been filled, and is
     // never written.
     let Ok(start) = lstat(task.join(paths::LOCK)) else {
-        return Found::default();
+        return SearchResult::default();
     };
     let serving_since = ready_at.map_or(i64::MAX, |it| it.as_ms() / 1_000 + WARM_UP_SECS);
     let spec = RootSpec::read_in(task).ok().flatten().unwrap_or_default();
@@ -72,7 +75,7 @@ pub(super) fn find(
             runtime: &order.runtime,
             entries_left: ENTRIES_MAX,
             deadline,
-            found: Found::default(),
+            found: SearchResult::default(),
         };
         search.run()
     };
@@ -81,7 +84,7 @@ pub(super) fn find(
     let layout = SandboxLayout::of(order);
     // Unless the agent has copied files into it, a clean working directory has only what the task has written.
     let is_exact = layout.is_clean() && !task.join(paths::FETCHED).exists();
-    let mut found = Found::default();
+    let mut found = SearchResult::default();
     for (directory, top) in layout.directories().into_iter().zip(["", workdir::TILDE]) {
         let lower = lower
             .iter()
@@ -131,7 +134,7 @@ struct Search<'a> {
     runtime: &'a RuntimeConfig,
     entries_left: usize,
     deadline: Instant,
-    found: Found,
+    found: SearchResult,
 }
 
 /// The entries of one directory.
@@ -140,13 +143,13 @@ struct Listing {
     directories: Vec<PathBuf>,
     written: Vec<PathBuf>,
     /// The entries that were written after the task's start-up.
-    late: BTreeSet<PathBuf>,
+    written_after_startup: BTreeSet<PathBuf>,
     /// Whether the directory had contents before the task started.
     is_deployed: bool,
 }
 
 impl Search<'_> {
-    fn run(mut self) -> Found {
+    fn run(mut self) -> SearchResult {
         // In an image, the top-level directories belong to the operating system, so a suggested `Data` path must be
         // deeper.
         let depth_max = if self.top == Path::new("/") {
@@ -164,9 +167,10 @@ impl Search<'_> {
         {
             let listing = self.list(&directory);
             let depth = directory.iter().count();
-            let is_of_server = |file: &PathBuf| SERVER_FILES.iter().any(|it| file.ends_with(it));
+            let is_of_server =
+                |file: &PathBuf| DATABASE_SERVER_FILES.iter().any(|it| file.ends_with(it));
             if depth > 0 && listing.written.iter().any(is_of_server) {
-                self.add(UnkeptKind::ServerDatabase, &directory);
+                self.add(EphemeralKind::ServerDatabase, &directory);
                 continue;
             }
             let is_fresh = || {
@@ -176,13 +180,18 @@ impl Search<'_> {
             };
             let fresh = fresh.or_else(|| is_fresh().then(|| directory.clone()));
             let files = self.take_databases(listing.written);
-            if let Some(file) = files.iter().find(|it| listing.late.contains(*it)) {
+            if let Some(file) = files
+                .iter()
+                .find(|it| listing.written_after_startup.contains(*it))
+            {
                 let path = self.top.join(fresh.as_ref().unwrap_or(file));
-                self.found.late.get_or_insert(path.display().to_string());
+                self.found
+                    .written_after_startup
+                    .get_or_insert(path.display().to_string());
             }
             for file in files {
                 match &fresh {
-                    Some(fresh) => self.add(UnkeptKind::Directory, fresh),
+                    Some(fresh) => self.add(EphemeralKind::Directory, fresh),
                     None => {
                         let top = file.iter().next().unwrap_or_default().to_owned();
                         scattered.entry(top).or_default().push(file);
@@ -198,8 +207,8 @@ impl Search<'_> {
         }
         for files in scattered.values() {
             match files.as_slice() {
-                [only] => self.add(UnkeptKind::File, only),
-                _ => self.add(UnkeptKind::MixedDirectory, common_parent(files)),
+                [only] => self.add(EphemeralKind::File, only),
+                _ => self.add(EphemeralKind::MixedDirectory, common_parent(files)),
             }
         }
         self.found
@@ -239,7 +248,7 @@ impl Search<'_> {
                 listing.directories.push(path);
             } else if kind.is_file() && stat.st_size > 0 && is_written {
                 if stat.st_mtime > self.serving_since {
-                    listing.late.insert(path.clone());
+                    listing.written_after_startup.insert(path.clone());
                 }
                 listing.written.push(path);
             }
@@ -285,7 +294,7 @@ impl Search<'_> {
             let database = stem.map_or(&*path, |it| Path::new(OsStr::from_bytes(it)));
             // Ignore SQLite's shared memory file, to which readers write too.
             if !bytes.ends_with(b"-shm") && self.root.open_file(database).is_ok_and(is_sqlite) {
-                self.add(UnkeptKind::Database, database);
+                self.add(EphemeralKind::Database, database);
             } else if stem.is_none() && !recreated::is_output(&self.top.join(&path)) {
                 others.push(path);
             }
@@ -303,11 +312,11 @@ impl Search<'_> {
             .any(|it| !is_hidden(&it))
     }
 
-    fn add(&mut self, kind: UnkeptKind, path: &Path) {
+    fn add(&mut self, kind: EphemeralKind, path: &Path) {
         let path = self.top.join(path);
         if !self.runtime.is_disposable(&path) {
             let path = path.display().to_string();
-            self.found.all.insert(Unkept { kind, path });
+            self.found.all.insert(EphemeralPath { kind, path });
         }
     }
 }
@@ -383,7 +392,7 @@ mod tests {
             .into_iter()
             .next();
         first
-            .filter(|it| it.kind == UnkeptKind::Database)
+            .filter(|it| it.kind == EphemeralKind::Database)
             .map(|it| it.path)
     }
 
@@ -429,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn each_top_level_entry_is_named_once() {
+    fn each_top_level_entry_is_reported_once() {
         for (deployed, written, expected) in [
             ("app.py", "media/2027/01/a.jpg", "media"),
             ("media/.gitkeep", "media/a/b.jpg", "media"),
@@ -496,16 +505,16 @@ mod tests {
             "sandbox/var/pg/PG_VERSION",
             "sandbox/var/pg/base/1/PG_VERSION",
         ]);
-        let kind = UnkeptKind::ServerDatabase;
+        let kind = EphemeralKind::ServerDatabase;
         let path = "var/pg".to_owned();
         assert_eq!(
             Vec::from_iter(find(task.path(), &Order::default(), None, Instant::NEVER).all),
-            [Unkept { kind, path }]
+            [EphemeralPath { kind, path }]
         );
     }
 
     #[test]
-    fn files_of_a_slow_start_are_not_late() {
+    fn files_of_a_slow_start_count_as_startup_files() {
         let task = task_with(&[]);
         let start = fs::metadata(task.path().join(paths::LOCK))
             .unwrap()
@@ -523,18 +532,18 @@ mod tests {
         write("sandbox/model", 60);
         let ready_at =
             Timestamp(start.duration_since(UNIX_EPOCH).unwrap().as_millis() as i64 + 70_000);
-        let late = || {
+        let written_after_startup = || {
             find(
                 task.path(),
                 &Order::default(),
                 Some(ready_at),
                 Instant::NEVER,
             )
-            .late
+            .written_after_startup
         };
-        assert_eq!(late(), None);
+        assert_eq!(written_after_startup(), None);
         write("sandbox/photo", 90);
-        assert_eq!(late().as_deref(), Some("photo"));
+        assert_eq!(written_after_startup().as_deref(), Some("photo"));
     }
 
     #[test]

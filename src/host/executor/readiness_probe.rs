@@ -1,8 +1,8 @@
 //! The initial readiness probe of an HTTP port. It requests the port's `check` path, or else `/`, as a visitor would.
 //!
 //! ```text
-//! Visit ──3xx, 4xx──▶ Local ──▶ ready, or not
-//!   └──5xx in an update──┴──▶ Previous ──▶ ready if the previous version fails in the same way
+//! Visitor ──3xx, 4xx──▶ Local ──▶ ready, or not
+//!     └──5xx in an update──┴──▶ Previous ──▶ ready if the previous version fails in the same way
 //! ```
 //!
 //! Without a domain, the visitor's request is the local request. Once the port has been ready, it only has to pass its
@@ -15,14 +15,14 @@ use crate::supervise::{CheckId, RATE_LIMITED};
 use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::mask::Mask;
-use aurora_model::{ExposedPort, Traffic, Visit};
+use aurora_model::{ExposedPort, ProbeResult, Traffic};
 use aurora_protocol::order::Order;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The state of the initial readiness probe of one HTTP port.
 #[derive(Debug)]
-pub(super) struct HomePage {
+pub(super) struct ReadinessProbe {
     /// The task's port.
     pub(super) number: u16,
     exposed: ExposedPort,
@@ -31,7 +31,7 @@ pub(super) struct HomePage {
     domains: Vec<String>,
     is_on_trial: bool,
     step: Step,
-    visit: Option<Visit>,
+    probe_result: Option<ProbeResult>,
     /// The status that decides the current probe. A rate limit on either of its requests takes precedence.
     pub(super) status: Option<u16>,
     /// When the previous version may be probed next for comparison; `None` if there is no previous version.
@@ -51,25 +51,25 @@ pub(super) struct HomePage {
 #[derive(Debug)]
 enum Step {
     /// A request like a visitor's, which follows redirects within the site.
-    Visit,
+    Visitor,
     /// A request for `localhost`, because some applications answer a probe only under that name.
     Local,
     /// A request to the previous version, after the task has responded with this error.
     Previous {
         status: u16,
         description: String,
-        is_visit: bool,
+        is_visitor: bool,
     },
 }
 
 /// What the probe does after a response.
 #[derive(Debug)]
 pub(super) enum Next {
-    Ask(Box<Call>),
+    Request(Box<Call>),
     Done(Outcome),
 }
 
-impl HomePage {
+impl ReadinessProbe {
     /// Returns the probes of a task, keyed by the check ID of their port.
     pub(super) fn all(definition: &Definition, order: &Order) -> BTreeMap<CheckId, Box<Self>> {
         let ports = order
@@ -77,16 +77,16 @@ impl HomePage {
             .expose
             .iter()
             .zip(&definition.task.exposed.ports);
-        let mut pages = BTreeMap::new();
+        let mut probes = BTreeMap::new();
         for (check, (exposed, port)) in (definition.task.checks.len()..).zip(ports) {
-            if let Some(mut page) = Self::new(exposed, port.number, order) {
+            if let Some(mut probe) = Self::new(exposed, port.number, order) {
                 if exposed.check.is_some() {
-                    page.timeout = definition.probes[check].timeout;
+                    probe.timeout = definition.probes[check].timeout;
                 }
-                pages.insert(CheckId(check), Box::new(page));
+                probes.insert(CheckId(check), Box::new(probe));
             }
         }
-        pages
+        probes
     }
 
     fn new(exposed: &ExposedPort, number: u16, order: &Order) -> Option<Self> {
@@ -101,8 +101,8 @@ impl HomePage {
             is_site,
             domains,
             is_on_trial: order.is_on_trial,
-            step: Step::Visit,
-            visit: None,
+            step: Step::Visitor,
+            probe_result: None,
             status: None,
             next_comparison: has_previous.then_some(Instant::ZERO),
             timeout: timeouts::HOME_PAGE_MIN,
@@ -115,8 +115,8 @@ impl HomePage {
     }
 
     /// Returns the response that a visitor would get from the job's site.
-    pub(super) fn visit(&self) -> Option<Visit> {
-        self.visit.filter(|_| self.is_site)
+    pub(super) fn probe_result(&self) -> Option<ProbeResult> {
+        self.probe_result.filter(|_| self.is_site)
     }
 
     fn path(&self) -> &str {
@@ -125,15 +125,15 @@ impl HomePage {
 
     /// Starts a probe of the task.
     pub(super) fn begin(&mut self, now: Instant) -> Result<Call, String> {
-        self.step = Step::Visit;
-        self.visit = None;
+        self.step = Step::Visitor;
+        self.probe_result = None;
         self.status = None;
         let call = self.call(now, self.number, true);
         call.map_err(|reason| self.failure(&reason))
     }
 
-    fn call(&self, now: Instant, port: u16, is_visit: bool) -> Result<Call, HttpError> {
-        let domain = self.domains.first().filter(|_| is_visit);
+    fn call(&self, now: Instant, port: u16, is_visitor: bool) -> Result<Call, HttpError> {
+        let domain = self.domains.first().filter(|_| is_visitor);
         let has_header = self.exposed.uses_proxy_protocol && port == self.number;
         let path = self.path();
         let deadline = now + self.timeout;
@@ -159,18 +159,18 @@ impl HomePage {
         if is_decisive && self.status != Some(RATE_LIMITED) {
             self.status = result.as_ref().ok().map(|it| it.status);
         }
-        match std::mem::replace(&mut self.step, Step::Visit) {
-            Step::Visit => self.handle_visit(now, call, result, mask),
+        match std::mem::replace(&mut self.step, Step::Visitor) {
+            Step::Visitor => self.handle_visitor(now, call, result, mask),
             Step::Local => self.handle_local(now, call, result, mask),
             Step::Previous {
                 status,
                 description,
-                is_visit,
+                is_visitor,
             } => {
                 if !result.is_ok_and(|previous| previous.status == status) {
                     Next::Done(Some(description))
-                } else if is_visit && self.exposed.check.is_some() {
-                    self.ask_local(now)
+                } else if is_visitor && self.exposed.check.is_some() {
+                    self.request_local(now)
                 } else {
                     Next::Done(None)
                 }
@@ -178,7 +178,7 @@ impl HomePage {
         }
     }
 
-    fn handle_visit(
+    fn handle_visitor(
         &mut self,
         now: Instant,
         call: &Call,
@@ -189,7 +189,7 @@ impl HomePage {
             self.closing_since = None;
             self.uses_ipv6 = call.uses_ipv6();
             let next = call.follow_in_site(response, &self.domains);
-            self.visit = Some(Visit {
+            self.probe_result = Some(ProbeResult {
                 status: response.status,
                 is_loop: matches!(
                     next,
@@ -197,14 +197,14 @@ impl HomePage {
                 ),
             });
             if let Some(Ok(next)) = next {
-                return Next::Ask(Box::new(next));
+                return Next::Request(Box::new(next));
             }
         }
         // Only the first response decides readiness. Later responses only show where a visitor ends up.
         match (self.domains.first(), call.was_redirected()) {
             (None, true) => Next::Done(None),
             (None, false) => self.handle_local(now, call, result, mask),
-            (Some(_), true) => self.ask_local(now),
+            (Some(_), true) => self.request_local(now),
             (Some(domain), false) => match result {
                 Ok(response) if response.status < 300 => {
                     self.accepted_domain = Some(domain.clone());
@@ -215,24 +215,24 @@ impl HomePage {
                     if response.status == Traffic::UNAVAILABLE
                         && self.next_comparison.is_none() =>
                 {
-                    self.ask_local(now)
+                    self.request_local(now)
                 }
                 Ok(response) if response.status >= 500 && self.is_on_trial => {
                     let description = describe(&call.url(mask), &response, mask);
-                    self.ask_previous(now, response.status, description, true)
+                    self.request_previous(now, response.status, description, true)
                 }
                 Err(reason) if self.is_on_trial || matches!(reason, HttpError::Unreachable(_)) => {
                     Next::Done(Some(self.handle_failure(now, call, &reason)))
                 }
-                Ok(_) | Err(_) => self.ask_local(now),
+                Ok(_) | Err(_) => self.request_local(now),
             },
         }
     }
 
-    fn ask_local(&mut self, now: Instant) -> Next {
+    fn request_local(&mut self, now: Instant) -> Next {
         self.step = Step::Local;
         match self.call(now, self.number, false) {
-            Ok(call) => Next::Ask(Box::new(call)),
+            Ok(call) => Next::Request(Box::new(call)),
             Err(reason) => Next::Done(Some(self.failure(&reason))),
         }
     }
@@ -262,43 +262,43 @@ impl HomePage {
             return Next::Done(None);
         }
         let description = describe(&call.url(mask), &response, mask);
-        self.ask_previous(now, response.status, description, false)
+        self.request_previous(now, response.status, description, false)
     }
 
     fn failed_check(&self, call: &Call, response: &Response, mask: &Mask) -> String {
         let text = failed_check(&call.url(mask), response, mask);
-        match (self.domains.first(), self.visit) {
-            (Some(domain), Some(visit)) if visit.status != response.status => {
+        match (self.domains.first(), self.probe_result) {
+            (Some(domain), Some(probe_result)) if probe_result.status != response.status => {
                 format!(
                     "as {domain}, the check ends with status {}, and {text}",
-                    visit.status
+                    probe_result.status
                 )
             }
             _ => text,
         }
     }
 
-    fn ask_previous(
+    fn request_previous(
         &mut self,
         now: Instant,
         status: u16,
         description: String,
-        is_visit: bool,
+        is_visitor: bool,
     ) -> Next {
         if self.next_comparison.is_none_or(|at| now < at) {
             return Next::Done(Some(description));
         }
         // The exposed port leads to the previous version, since this task gets no traffic yet.
         self.next_comparison = Some(now + timeouts::HOME_PAGE_COMPARISON_INTERVAL);
-        let Ok(call) = self.call(now, self.exposed.port, is_visit) else {
+        let Ok(call) = self.call(now, self.exposed.port, is_visitor) else {
             return Next::Done(Some(description));
         };
         self.step = Step::Previous {
             status,
             description,
-            is_visit,
+            is_visitor,
         };
-        Next::Ask(Box::new(call))
+        Next::Request(Box::new(call))
     }
 
     fn handle_failure(&mut self, now: Instant, call: &Call, reason: &HttpError) -> String {
