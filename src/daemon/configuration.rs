@@ -360,8 +360,8 @@ fn as_service<T>(unit: &Unit, user: Uid, work: impl FnOnce() -> T) -> io::Result
 fn switch_to(user: &User, unit: &Unit) -> io::Result<()> {
     let own = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
     setgroups(&[own, unit.groups()].concat())?;
-    // The check runs a shell file that this user may own, so the shell must not be able to regain root. Only the saved
-    // IDs stay root's, and an exec overwrites them.
+    // The configuration check runs a shell script that this user may own, so the shell must not be able to regain root.
+    // Only the saved IDs stay root's, and an exec overwrites them.
     setresgid(user.gid, user.gid, getegid())?;
     Ok(setresuid(user.uid, user.uid, geteuid())?)
 }

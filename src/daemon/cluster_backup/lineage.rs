@@ -35,7 +35,7 @@ impl Lineage {
         found.unwrap_or(Self { since: now, log })
     }
 
-    /// Returns the tags, each after a comma.
+    /// Returns the restic tags that identify this lineage, each preceded by a comma.
     pub(super) fn tags(&self) -> String {
         if self.log.is_empty() {
             return String::new();

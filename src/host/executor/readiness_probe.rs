@@ -288,7 +288,7 @@ impl ReadinessProbe {
         if self.next_comparison.is_none_or(|at| now < at) {
             return Next::Done(Some(description));
         }
-        // The exposed port leads to the previous version, since this task gets no traffic yet.
+        // The exposed port routes to the previous version, since this task gets no traffic yet.
         self.next_comparison = Some(now + timeouts::HOME_PAGE_COMPARISON_INTERVAL);
         let Ok(call) = self.call(now, self.exposed.port, is_visitor) else {
             return Next::Done(Some(description));

@@ -7,7 +7,8 @@ use aurora_base::clock::Instant;
 use aurora_model::{RequestEnd, Traffic};
 use std::time::Duration;
 
-/// The wait for a response on one connection to a backend. Of pipelined requests, only the first can become delayed.
+/// The wait for a response on one connection to a backend. Among pipelined requests, only the first can count as
+/// delayed.
 #[derive(Clone, Debug)]
 pub(crate) struct Wait {
     stage: Stage,
@@ -49,7 +50,7 @@ impl Wait {
         self.stage != Stage::None
     }
 
-    /// Ends the wait without counting anything.
+    /// Stops tracking the request without counting it.
     pub(crate) fn cancel(&mut self) {
         self.incomplete_body_wait = None;
         self.stage = Stage::None;
@@ -57,7 +58,7 @@ impl Wait {
 
     /// Handles data that was sent to the backend.
     pub(crate) fn note_request(&mut self, http: Option<&Tracker>, context: &mut Context<'_>) {
-        // The tracker now has the path of another request.
+        // The tracker now holds the path of the next request, so the previous response can no longer be classified.
         self.incomplete_body_wait = None;
         if self.stage == Stage::None {
             self.since = context.now;
@@ -135,7 +136,7 @@ impl Wait {
         }
     }
 
-    /// Counts a success once its body is complete.
+    /// Counts a successful response once its body is complete.
     pub(crate) fn note_body(
         &mut self,
         backend: &Backend,

@@ -485,7 +485,7 @@ impl Forwarder {
     /// Refuses the clients of a public port whose route no longer works and cannot be replaced, so that browsers and
     /// load balancers try another host. The next agent listens again.
     fn refuse_if_outdated(&mut self, port: u16) -> io::Result<()> {
-        // A local task may still recover.
+        // Keep listening while an agent is connected, or a task on this host may still recover.
         if self.agent.is_some() || self.dialer.targets.keys().any(|it| it.1 == port) {
             return Ok(());
         }

@@ -433,7 +433,7 @@ impl Socket {
             Ending::ClosedAfter(received) => received <= position.data,
             Ending::Lost => match methods {
                 MethodKind::Safe => true,
-                // The host may have lost only the acknowledgement.
+                // The peer may have received the data, and only its acknowledgement may have been lost.
                 MethodKind::Idempotent => self.acknowledged() <= position.wire,
                 MethodKind::Other => false,
             },

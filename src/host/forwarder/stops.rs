@@ -14,7 +14,7 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub(crate) struct Stops(BTreeMap<(TaskId, u16), (StopMode, Instant)>);
 
-/// The result of [`Stops::review`].
+/// The connections to close and the state of transfers, as found by [`Stops::review`].
 #[derive(Debug, Default)]
 pub(crate) struct StopReview {
     /// The slots of the connections to close.

@@ -58,7 +58,7 @@ impl DataDirectory {
 /// A path of the sandbox that leads into a data directory, as a mount point or a symlink.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DataLink {
-    /// Relative to the sandbox.
+    /// The link's path, relative to the sandbox.
     pub path: String,
     /// Whether the link points to the file of the same name in the data directory. SQLite keeps its journal beside that
     /// file.

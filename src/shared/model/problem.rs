@@ -15,7 +15,7 @@ pub enum JobCondition {
     Failed,
     /// No instance is reachable and ready.
     Down,
-    /// Instances are ready, but fail their requests.
+    /// Instances are ready, but the requests to them are failing.
     Failing,
     /// Some instances are pending, unreachable or not ready, a port is blocked on some hosts, or a domain is not
     /// served.
@@ -127,7 +127,7 @@ pub enum ProblemKind {
     CrashLoop,
     /// A job runs fewer instances than it should.
     InstancesMissing,
-    /// A service fails its HTTP requests.
+    /// The HTTP requests to a service are failing.
     RequestsFailing,
     /// A service returns a 4xx status for requests that used to succeed.
     RequestsRejected,

@@ -87,13 +87,13 @@ impl AddAssign for Outcomes {
 /// The requests that have succeeded on one port. Stores only hashes, and a new hash replaces the old hash in its slot.
 #[derive(Clone, Debug, Default)]
 pub struct KnownRequests {
-    /// Empty until the first success.
+    /// The hash table; empty until the first success.
     slots: Vec<Slot>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
-    /// Zero if the slot is unused.
+    /// A hash of the request; zero if the slot is unused.
     fingerprint: u32,
     /// A bit for each of the last eight successes, set if that response was delayed. Clients abandon long polls and
     /// slow reports even if the service works.

@@ -14,9 +14,9 @@ pub enum TaskKind {
     Build,
     /// Checks that its host has the user, the image and the files of a job without a build.
     Probe,
-    /// Runs the command of `aurora run`.
+    /// Provides the environment in which the command of `aurora run` is executed.
     Run,
-    /// Runs a command that works on the new directories of a restore.
+    /// Provides the environment for a command that works on the staged directories of a restore.
     RestoreRun,
     /// Like `RestoreRun`, but the job's processes run too.
     RestoreServe,

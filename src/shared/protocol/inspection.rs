@@ -170,7 +170,7 @@ impl Findings {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EphemeralPath {
     pub kind: EphemeralKind,
-    /// Relative to the working directory, in `~/`, or absolute in an image.
+    /// The path: relative to the working directory, starting with `~/`, or absolute in an image.
     pub path: String,
 }
 

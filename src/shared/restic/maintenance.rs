@@ -22,7 +22,7 @@ pub enum RetentionClass {
     Good,
     /// An inconsistent snapshot may be better than nothing, but never replaces a good snapshot.
     Inconsistent,
-    /// A by-product of a backup.
+    /// An intermediate snapshot of a backup, which is no longer needed.
     Unneeded,
 }
 

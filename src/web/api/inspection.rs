@@ -319,7 +319,7 @@ fn ports_note(results: &[Inspected<'_>]) -> Option<Problem> {
         task.instance,
         Vec::from_iter(ports.iter().map(u16::to_string)).join(", ")
     );
-    // The number of a named port changes with every task.
+    // A named port gets a new number with every task, so refer to it by name.
     let expose = match task.ports.iter().find(|it| *it.1 == ports[0]) {
         Some((name, _)) => format!("Expose('{}', PORT)", escape_line(name)),
         None => format!("Expose('NAME', {0}, target={0})", ports[0]),

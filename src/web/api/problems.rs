@@ -176,7 +176,7 @@ impl Api {
         let mut problems = self
             .visible_problems(caller, problems.iter().collect())
             .await?;
-        // A command that asks about one job reads only the notes.
+        // A command that queries one job reads only the notes.
         if args.job.is_none() {
             crate::inspection::merge(&mut problems, &mut inspected);
         }

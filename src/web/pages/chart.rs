@@ -1,4 +1,4 @@
-//! The frame of a graph over time, which all graphs of one page share.
+//! The frame and time axis that all time-series graphs of one page share.
 
 use aurora_base::format;
 use aurora_scheduler::usage::HISTORY_SPAN;

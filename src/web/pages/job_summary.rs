@@ -203,7 +203,7 @@ fn sum(used: &Consumption) -> Resources {
 /// Summarizes the jobs that `is_wanted` selects, ordered by key.
 pub(super) fn rows(context: &Context, is_wanted: impl Fn(&JobKey) -> bool) -> Vec<JobRow> {
     let (tables, states) = (&context.tables, context.job_states().for_all_jobs());
-    // The reports arrive in time for the page's next refresh.
+    // Request fresh usage reports. They arrive in time for the page's next refresh.
     context.app.config.usage.refresh();
     let mut waiting = HashMap::<_, usize>::new();
     for group in &context.view.pending {

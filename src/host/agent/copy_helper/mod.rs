@@ -33,7 +33,7 @@ pub(crate) enum Direction {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CopyRequest {
     pub(crate) direction: Direction,
-    /// Absolute, or as in [`SandboxLayout::resolve`].
+    /// The path to copy: absolute, or relative as in [`SandboxLayout::resolve`].
     pub(crate) path: String,
     /// The task directory.
     pub(crate) directory: PathBuf,

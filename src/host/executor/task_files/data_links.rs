@@ -25,7 +25,8 @@ pub(super) fn install(order: &Order, directory: &Path, root: Option<&RootSpec>) 
         if link.is_file && order.runtime.has_clean_workdir && order.runtime.temporary.is_none() {
             as_user(&order.identity, || check_not_renamed(name, &target))?;
         }
-        // Programs reject an upload whose real path is outside its directory, so a link is only the fallback.
+        // Prefer a mount to a symlink, because programs reject an uploaded file whose real path is outside its
+        // directory.
         let mounting = root.filter(|it| it.has_own_root() && !link.is_file);
         let created = as_user(&order.identity, || {
             let entry = open_sandbox(directory)?.entry_with_parents(path)?;

@@ -101,7 +101,8 @@ impl Engine {
                 return;
             }
             let tables = restored(restoring, &self.head, &self.context.options.cron_zone);
-            // Only the tables of this step are used. Its orders would go to the original cluster's hosts.
+            // Use only the tables that this step produces. Its launch and kill orders would go to the original
+            // cluster's hosts.
             let mut step = Step::new(restoring.at, &mut self.context, &tables);
             if tables.is_rehearsal() {
                 detach_rehearsal(&mut step, &self.head);

@@ -26,7 +26,7 @@ pub(crate) fn forget_removed(step: &mut Step<'_>, head: &Tables) {
 
 fn forget(step: &mut Step<'_>, is_lost: impl Fn(&AgentId) -> bool) {
     let tables = step.tables.clone();
-    // A lost host has no record if a new host has taken its name.
+    // A lost host has no record if a new host has taken its name, so find the agents by their tasks and data.
     let mut agents = BTreeSet::from_iter(tables.loaded_agents());
     agents.extend(tables.data().iter().map(|it| &it.agent));
     for agent in agents.into_iter().filter(|it| is_lost(it)) {

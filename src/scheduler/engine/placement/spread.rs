@@ -52,12 +52,12 @@ impl<'a> Spread<'a> {
             return None;
         }
         let mut counts = HashMap::default();
-        // With `overlap`, an instance counts where its new task is.
+        // With `overlap`, an instance counts on the host of its new task.
         let secondary = tables.secondary_tasks(self.job);
         let new: Vec<_> = secondary
             .filter(|it| it.status != ScheduleStatus::Killing)
             .collect();
-        // If all of the job's tasks are pending, as in a new job, none has a host to count.
+        // If all of the job's tasks are pending, as in a new job, there is nothing to count.
         if active <= self.pending && new.is_empty() {
             return Some(counts);
         }

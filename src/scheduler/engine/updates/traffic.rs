@@ -155,7 +155,7 @@ impl UpdatedJob<'_> {
         let serving = self
             .active_tasks()
             .filter(|it| it.status == ScheduleStatus::Running && self.is_on_trial(it));
-        // Traffic switches only once the last new task is ready.
+        // Measure from the last new task that became ready, because traffic switches only then.
         let since = serving.filter_map(|it| it.last_event_at()).max();
         let watched = since.map_or(Duration::ZERO, |at| self.age(at));
         evidence.verdict(watched)

@@ -1,4 +1,4 @@
-//! The precondition of a deploy, and the application that a job belongs to.
+//! Checks the precondition of a deploy, and records which application each job belongs to.
 
 use super::{adopt, apply, progress};
 use crate::command::DeployCommand;

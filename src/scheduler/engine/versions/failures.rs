@@ -1,4 +1,4 @@
-//! Keeps a revert from selecting a version that passed its update, but was failing when it was replaced.
+//! Prevents a revert from selecting a version that passed its update, but was failing when it was replaced.
 
 use super::apply;
 use crate::Engine;

@@ -1,4 +1,4 @@
-//! Returns one job to exactly what it had before a failed deploy: its version, secret values, instances and state.
+//! Rolls one job back to its exact state before a failed deploy: version, secret values, instances and state.
 
 use super::{apply, control, failures, record_update, set_current, set_state};
 use crate::command::{UpdateChange, UpdateCommand};
@@ -52,7 +52,7 @@ pub(super) fn restore(
     Ok(())
 }
 
-/// Keeps a later revert from selecting the version of the failed deploy.
+/// Prevents a later revert from selecting the version of the failed deploy.
 fn discard_current(step: &mut Step<'_>, record: &JobRecord) {
     let mut version = JobVersion::clone(record.current());
     version.outcome = VersionOutcome::RolledBack;

@@ -116,7 +116,7 @@ fn skipped_job(job: &JobKey, obstacle: &str) -> UndoneJob {
     }
 }
 
-/// A job whose last change belongs to the deploy.
+/// A job whose last change was made by the deploy that is being undone.
 struct ChangedJob<'a> {
     record: &'a JobRecord,
     change: &'a DeployedChange,
@@ -270,7 +270,7 @@ impl<'a> Deploy<'a> {
         })
     }
 
-    /// Returns one job of a failed deploy to its earlier state, if the rules allow it.
+    /// Rolls one job of a failed deploy back to its earlier state, if the rules allow it.
     fn roll_back(
         &self,
         step: &mut Step<'_>,

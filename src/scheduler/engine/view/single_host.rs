@@ -6,7 +6,8 @@ use crate::placement::fixed_ports;
 use aurora_model::{AgentState, Container, MaintenanceMode, ScheduledTask, TaskConfig};
 use aurora_policy::placement::{Demand, evaluate};
 
-/// Bounds the work for a job whose constraints bind it to one host of a large cluster.
+/// Maximum number of hosts to examine. Bounds the work for a job whose constraints bind it to one host of a large
+/// cluster.
 const HOSTS_MAX: usize = 100;
 
 impl Forecast {

@@ -1,4 +1,4 @@
-//! Decides whether requests fail, in the watch of an update and for the rest of a version's life.
+//! Decides whether a version's HTTP requests are failing, during an update's watch period and afterwards.
 //!
 //! `tests/table` is the test of these rules. Change a rule only if the results of that test improve.
 

@@ -1,4 +1,4 @@
-//! Judges a new version by its requests during the watch.
+//! Decides from its HTTP requests during the watch period whether a new version is healthy.
 
 use crate::requests::{FAILURES_MIN, Tally};
 use crate::timeouts;

@@ -16,7 +16,7 @@ thrift_enum! {
         Database "DATABASE" = 3,
         // Another role already runs the application.
         SecondCopy "SECOND_COPY" = 4,
-        // The list of the running tasks' files that the job's new data starts with.
+        // Lists the files of the running tasks that are copied into the job's new data directory.
         TakenOver "TAKEN_OVER" = 5,
     }
 

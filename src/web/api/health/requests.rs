@@ -1,4 +1,4 @@
-//! Reports a service that fails its HTTP requests. Nothing is restarted or rolled back for that.
+//! Reports a service whose HTTP requests are failing. Nothing is restarted or rolled back for that.
 
 use super::state::{CauseKind, JobCause, JobHealth, JobStates};
 use super::{Facts, Finding};

@@ -40,7 +40,7 @@ pub enum CauseKind {
     Restarted,
     /// The host of an instance is unreachable.
     Unreachable,
-    /// The service fails its HTTP requests.
+    /// The HTTP requests to the service are failing.
     RequestsFailing,
     /// An update is active.
     Updating,
@@ -364,7 +364,7 @@ fn condition(record: &JobRecord, health: &JobHealth) -> JobCondition {
         K::Unreachable | K::Unready if is_down => Some(C::Down),
         K::Pending | K::PortBlocked(_) | K::Unreachable | K::Unready => Some(C::Degraded),
         K::RequestsFailing => Some(C::Failing),
-        // A first deploy is expected to lack its certificate.
+        // During a first deploy, the domain is expected to have no certificate yet.
         K::Domain if health.cause(K::Updating).is_some() => None,
         K::Domain => Some(C::Degraded),
         K::Updating | K::ReplacementUnreachable => Some(C::Deploying),

@@ -48,7 +48,7 @@ pub(super) struct Applier<'a> {
     pub(super) directory: &'a KeptDirectory,
     /// Opens a file of the release.
     pub(super) content: &'a dyn Fn(&Path) -> io::Result<File>,
-    /// Called before each write.
+    /// Called before each write, to check whether the task was killed.
     pub(super) is_cancelled: &'a dyn Fn() -> bool,
 }
 
@@ -217,7 +217,7 @@ impl Applier<'_> {
                     content,
                     replaces: found.version(),
                 }),
-                // Taking a file out of the release is the way to accept the program's version.
+                // Removing a file from the release resolves its conflict in favor of the program's version.
                 Decision::Conflict if content.is_none() && record.conflicts.contains(name) => {
                     accepted.push(name)
                 }

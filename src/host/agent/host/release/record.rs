@@ -54,7 +54,7 @@ pub(super) struct Record {
     pub(super) id: String,
     /// The entries of the release, whether or not the directory matches them.
     pub(super) entries: Entries,
-    /// The changes that may or may not have been made. `None` is a removal.
+    /// The changes that were begun but not confirmed, as after a crash. `None` is a removal.
     pub(super) pending: BTreeMap<Name, Option<Content>>,
     /// The directories that tasks mount from their build. `entries` has only their mount points.
     pub(super) build_directories: BTreeSet<Name>,
