@@ -123,8 +123,8 @@ impl Schedule {
         if !is_old && state.record.fault.is_none() && self.revision == Some(revision(tables)) {
             return false;
         }
-        // A backup taken during a deploy could restore a migrated database together with the old version of the
-        // service.
+        // A backup taken during a deploy could restore the new version of a migration job together with the old
+        // version of its service.
         let waited = clock::now().since(*self.waiting_since.get_or_insert(clock::now()));
         let limit = timeouts::BACKUP_DEPLOY_WAIT;
         waited >= limit || !tables.has_running_deploy(now, limit)

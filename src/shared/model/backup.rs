@@ -60,7 +60,7 @@ impl Backup {
     pub const MODE: &str = "backup";
     /// The variable with the repository's settings.
     pub const VARIABLE: &str = "AURORA_REPOSITORY";
-    /// Minimum number of attempts per backup run, because a deploy or a reboot can make a dump fail.
+    /// A failing backup run is attempted at least this often, because a deploy or a reboot can make a dump fail.
     pub const ATTEMPTS: i32 = 6;
     /// The kind of the note about a batch job that last ran on data that has been replaced since.
     pub const DUE_NOTE: &str = "batch_job_due";

@@ -148,7 +148,7 @@ impl RunningCommand {
     }
 }
 
-/// Each method returns the cause that restic has reported as its error.
+/// The error of each method has the cause that restic reported.
 impl Restic {
     /// `scratch` is a private directory for the cache, and `keys` a private directory for the files of ssh.
     pub fn new(repository: Repository, scratch: &Path, keys: &Path) -> io::Result<Self> {

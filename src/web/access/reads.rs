@@ -32,8 +32,7 @@ impl Access {
         caller.is_authenticated() || self.read_policy == ReadPolicy::Public
     }
 
-    /// Rejects an anonymous caller with a public address outside `networks`. The caller must still call
-    /// [`Access::identify`].
+    /// Rejects an anonymous caller with a public address outside `networks`. Call [`Access::identify`] afterwards.
     ///
     /// # Errors
     ///

@@ -95,7 +95,7 @@ fn role_of(path: &Path) -> Option<String> {
     Some(TaskDirectory::at(path.to_owned()).read_order().ok()??.role)
 }
 
-/// Removes and returns the sandboxes that exceed the maximum count, and those that are too old and not exempt.
+/// Takes from `kept` the sandboxes that exceed the maximum count, and those that are too old and not exempt.
 fn take_due(
     kept: &mut Sandboxes,
     now: Timestamp,

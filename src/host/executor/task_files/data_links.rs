@@ -21,7 +21,7 @@ pub(super) fn install(order: &Order, directory: &Path, root: Option<&RootSpec>) 
         let path = path.as_path();
         let target = target_of(order, name, link);
         let target = target.ok_or_else(|| io::Error::other("a data directory is missing"))?;
-        // Skip the check for `aurora run`, which the user needs in order to rename the file.
+        // Skip the check for temporary tasks: the user needs `aurora run` to rename the file.
         if link.is_file && order.runtime.has_clean_workdir && order.runtime.temporary.is_none() {
             as_user(&order.identity, || check_not_renamed(name, &target))?;
         }
