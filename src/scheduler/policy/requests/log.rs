@@ -2,7 +2,7 @@
 //!
 //! Only requests change the answer, never the mere passing of time: a broken site without visitors has not recovered.
 
-use super::{BASELINE_SHARE_MAX, CHANGE_FACTOR, FAILURES_MIN, SHARE_MIN, Tally};
+use super::{MAJORITY, CHANGE_FACTOR, FAILURES_MIN, SHARE_MIN, Tally};
 use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::Outcomes;
@@ -285,7 +285,7 @@ impl Detector {
             failures: self.baseline_failures as u64,
         };
         let tolerated = match self.kind {
-            Kind::Failures => usual.tolerated_share().min(BASELINE_SHARE_MAX),
+            Kind::Failures => usual.tolerated_share().min(MAJORITY),
             // An API that challenges each client with status 401 rejects half of its requests.
             Kind::Rejections => usual.tolerated_share(),
         };

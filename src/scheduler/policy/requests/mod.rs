@@ -17,7 +17,7 @@ const SHARE_MIN: f64 = 0.05;
 /// A failure rate has changed if it has grown or shrunk by this factor.
 const CHANGE_FACTOR: f64 = 3.0;
 /// A failure rate of at least this value is never accepted as the baseline.
-const BASELINE_SHARE_MAX: f64 = 0.5;
+const MAJORITY: f64 = 0.5;
 
 /// A number of requests, and how many of them have failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Tally {
     }
 
     pub fn has_mostly_failed(self) -> bool {
-        self.share() >= BASELINE_SHARE_MAX
+        self.share() >= MAJORITY
     }
 
     /// Returns the highest failure rate that later requests may have by chance. One failure is added to allow for a
