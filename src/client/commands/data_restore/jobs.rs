@@ -257,7 +257,7 @@ pub(super) fn sudo() -> &'static str {
 pub(super) fn start_commands(jobs: &[&Job]) -> String {
     // A migration that runs without the rest of its deploy can break the services.
     if jobs.iter().any(|job| !job.is_service && !job.is_cron) {
-        return "aurora deploy".to_owned();
+        return "aurora deploy JOB_FILE".to_owned();
     }
     Vec::from_iter(jobs.iter().map(|it| format!("aurora start {}", it.key))).join("; ")
 }

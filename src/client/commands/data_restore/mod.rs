@@ -119,7 +119,7 @@ fn announce(session: &mut Session<'_, '_>, scope: &Scope, planned: &[Plan<'_>], 
     if !active.is_empty() {
         let names = Vec::from_iter(active.iter().map(|it| it.key.job.name())).join(", ");
         session.ctx.print(&format!(
-            "Stopped meanwhile, and until 'aurora start' if this is interrupted: {names}"
+            "Stopped meanwhile, and left so if this is interrupted: {names}"
         ));
     }
     let mut absent = BTreeSet::new();
