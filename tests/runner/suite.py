@@ -69,13 +69,15 @@ def parse(arguments: list[str]) -> Options:
                 options.stages.append(argument)
             case _:
                 usage_error(f"unknown {'option' if argument.startswith('-') else 'stage'} {argument}")
+    # Somebody who selects tests may want to reproduce a failure of the full suite, and so needs all seeds.
+    is_quick = not (options.is_full or options.stages or options.only)
+    os.environ["AURORA_QUICK"] = "1" if is_quick else "0"
     if not options.stages and options.is_release_check:
         options.stages = list(stages.RELEASE)
     if not options.stages:
         options.is_full |= stages.is_long()
         options.stages = list(stages.LONG if stages.is_long() else stages.FULL if options.is_full else stages.QUICK)
     options.stages = list(dict.fromkeys(options.stages))
-    os.environ["AURORA_QUICK"] = "0" if options.is_full else "1"
     return options
 
 

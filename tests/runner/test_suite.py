@@ -45,8 +45,10 @@ class Suite(unittest.TestCase):
             self.assertEqual(self.run_suite("", "exec sleep 60"), (1, "0 passed, 1 failed, 0 skipped"))
 
     def test_only_the_quick_suite_runs_fewer_seeds(self) -> None:
-        self.assertEqual(self.run_suite("fake", 'test "$AURORA_QUICK" = 1')[0], 0)
-        self.assertEqual(self.run_suite("--all fake", 'test "$AURORA_QUICK" = 0')[0], 0)
+        for arguments, expected in ("", "1"), ("--all", "0"), ("unit", "0"), ("--only=sim", "0"):
+            with mock.patch.dict(os.environ):
+                suite.parse(arguments.split())
+                self.assertEqual(os.environ["AURORA_QUICK"], expected, arguments)
 
     def test_long_job_shows_its_progress(self) -> None:
         job = Job("fake", "slow", ["sleep", "1"], progress=lambda: "half done")

@@ -231,7 +231,7 @@ fn each_instant_is_handled_once_across_many_failovers() {
     let mut sums = (0, 0, 0);
     let mut count = 0;
     for seed in seeds(1, 6, 200) {
-        count += 1;
+        count = (count + 1).min(6);
         let (decided, runs, missed) = simulate(seed, 500);
         sums = (sums.0 + decided, sums.1 + runs, sums.2 + missed);
     }
