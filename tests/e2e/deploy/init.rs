@@ -645,55 +645,13 @@ fn init_prepares_the_assets_of_production() {
 }
 
 #[test]
-fn init_names_the_servers_workers_and_variables_that_it_lacks() {
-    let queue = ("requirements.txt", "flask\r\nRQ==1.15  # not pymongo\r\n");
-    let looping = "def handle():\n    while True:\n        time.sleep(2)\n";
-    let package = r#"{"dependencies": {"mongoose": "8", "pg-format": "1"}, "devDependencies": {"redis": "4"}}"#;
+fn init_names_a_template_of_variables_that_is_not_in_use() {
+    let example = (".env.example", "KEY=");
     check(
-        "init-companions",
+        "init-example",
         &[
-            (
-                &[
-                    ("package.json", "{}"),
-                    (".env", "VITE_SET=a"),
-                    (
-                        "src/App.vue",
-                        "fetch(import.meta.env.VITE_API + import.meta.env.VITE_SET)",
-                    ),
-                ],
-                &["nothing sets them: VITE_API."],
-            ),
-            (
-                &[queue],
-                &[
-                    "a client for Redis,",
-                    "--appendonly yes",
-                    "uses rq, and no job",
-                ],
-            ),
-            (
-                &[queue, ("Procfile", "web: flask run\nworker: rq worker")],
-                &["a client for Redis,", "!uses rq"],
-            ),
-            (
-                &[("package.json", package), (".env.example", "KEY=")],
-                &["a client for MongoDB,", ".env.example lists"],
-            ),
-            (
-                &[
-                    ("Gemfile", "# gem 'redis'\ngem 'solid_queue'"),
-                    (".env.example", ""),
-                    (".env", ""),
-                ],
-                &["!a client for", "uses solid-queue", "!.env.example lists"],
-            ),
-            (
-                &[
-                    ("shop/management/commands/alerts.py", looping),
-                    ("shop/management/commands/prune.py", "pass"),
-                ],
-                &["no job starts them: alerts."],
-            ),
+            (&[example], &[".env.example lists"]),
+            (&[example, (".env", "")], &["!.env.example lists"]),
         ],
     );
 }
@@ -751,8 +709,10 @@ fn variable_for_production_is_never_overridden() {
 fn init_prints_eight_lines_and_writes_all_notes_into_the_file() {
     let world = scheduler("init-short");
     let files = [
-        ("requirements.txt", "flask\nredis\ncelery"),
-        ("app.py", "app = Flask(__name__)\nSECRET_KEY = 'a'"),
+        ("requirements.txt", "django"),
+        ("manage.py", ""),
+        ("site/wsgi.py", ""),
+        ("site/settings.py", "DEBUG = True"),
         ("Dockerfile", ""),
         (".env", "TOKEN=a\nDEBUG=1"),
     ];
@@ -761,11 +721,11 @@ fn init_prints_eight_lines_and_writes_all_notes_into_the_file() {
     let lines = Vec::from_iter(output.lines());
     assert_eq!(lines.len(), 8, "{output}");
     assert_has(lines[0], &["one instance"]);
-    assert_has(lines[2], &["sets the key"]);
+    assert_has(lines[2], &["turn DEBUG on"]);
     assert_has(&output, &["further notes"]);
     assert_has(
         &read(&world, "shop/shop.aurora"),
-        &["does not use Dockerfile", "uses celery"],
+        &["does not use Dockerfile", "No STATIC_ROOT"],
     );
 }
 
@@ -975,36 +935,6 @@ fn secret_from_a_file_that_everyone_can_read_is_warned_about() {
             assert_eq!(output.contains("Every user of"), warns, "{output}");
         }
     }
-}
-
-#[test]
-fn init_points_out_a_signing_key_in_the_sources() {
-    let fallback = (
-        "config.py",
-        "  SECRET_KEY = os.environ.get('SECRET_KEY') or 'guess'",
-    );
-    check(
-        "init-key",
-        &[
-            (&[fallback], &["config.py sets the key"]),
-            (&[fallback, (".env", "SECRET_KEY=a")], &["!sets the key"]),
-            (
-                &[fallback, (".env", "STRIPE_SECRET_KEY=a")],
-                &["config.py sets the key"],
-            ),
-            (
-                &[("app.js", "session({\n  secret: 'cat',\n})")],
-                &["app.js sets the key"],
-            ),
-            (
-                &[
-                    ("tests/a.py", "SECRET_KEY = 'a'"),
-                    ("a.py", "# SECRET_KEY = 'a'"),
-                ],
-                &["!sets the key"],
-            ),
-        ],
-    );
 }
 
 #[test]

@@ -1,12 +1,11 @@
 //! Derives a job's variables and secrets from the project's env files.
 
 use super::project::Project;
-use super::tree::{Tree, regex, text};
+use super::tree::{Tree, regex};
 use crate::args::default_file::is_file;
 use crate::secret_input::{is_debug, is_reserved, read_env_file};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-const SOURCE: &str = r"\.([cm]?[jt]s|go|php|prisma|py|rb)$";
 /// Paths that production does not use.
 pub(super) const AUXILIARY: &str =
     r"(^|[/._-])(conftest|docs?|e2e|examples?|fixtures|specs?|tests?|testing)[/._-]";
@@ -101,67 +100,6 @@ pub(super) fn note_example(project: &mut Project) {
              for a password or a key."
         ));
     }
-}
-
-/// Points out a key for sessions that the sources set, or fall back to. Whoever can read them can forge a login.
-pub(super) fn note_signing_key(project: &mut Project, tree: &Tree) {
-    let (source, auxiliary) = (regex(SOURCE), regex(AUXILIARY));
-    let setting = regex(
-        r#"^[^#/]*\b((SECRET_KEY|secret_key)['"]?\]? *=[^=]|secret: *(process\.env.*)?['"])"#,
-    );
-    let is_supplied = |line: &str| {
-        let reads_variable = ["env", "config("].iter().any(|it| line.contains(it));
-        reads_variable && project.secrets.iter().any(|it| has_name(line, it))
-    };
-    let sets_key = |line: &str| {
-        let is_candidate =
-            line.len() < 300 && (line.contains("SECRET_KEY") || line.contains("secret"));
-        is_candidate && setting.is_match(line) && !is_supplied(line)
-    };
-    let mut sources = tree
-        .files
-        .iter()
-        .filter(|it| source.is_match(it) && !auxiliary.is_match(it));
-    if let Some(file) = sources.find(|it| text(it).lines().any(sets_key)) {
-        project.urgent_note(&format!(
-            "{file} sets the key that signs sessions, and no secret supplies it. A key from the sources lets their \
-             readers forge a login, and a random one ends all sessions at each restart: take it from a variable, and \
-             add that to env with Secret('NAME')."
-        ));
-    }
-}
-
-/// Names the variables that a bundler writes into the pages, and that nothing sets. The build succeeds without them.
-pub(super) fn note_bundled(project: &mut Project, tree: &Tree) {
-    let source = regex(r"\.([cm]?[jt]sx?|astro|svelte|vue)$");
-    let variable = regex(r"^((?:NEXT_PUBLIC|REACT_APP|VITE|VUE_APP)_\w+)");
-    let mut names = BTreeSet::new();
-    for file in tree
-        .files
-        .iter()
-        .filter(|it| project.has_node && source.is_match(it))
-    {
-        for rest in text(file).split(".env.").skip(1) {
-            names.extend(variable.find(rest).map(|it| it.as_str().to_owned()));
-        }
-    }
-    let uploaded = [".env", ".env.production"]
-        .into_iter()
-        .filter(|it| tree.committed.contains(*it));
-    let uploaded = String::from_iter(uploaded.map(text));
-    names.retain(|it| !project.secrets.contains(it) && !has_name(&uploaded, it));
-    if !names.is_empty() {
-        project.note(&format!(
-            "The build writes these variables into the pages, and nothing sets them: {}. Add them to the env of its \
-             Build.",
-            Vec::from_iter(names).join(", ")
-        ));
-    }
-}
-
-fn has_name(text: &str, name: &str) -> bool {
-    text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_')
-        .any(|it| it == name)
 }
 
 fn is_for_development(name: &str, value: &str) -> bool {

@@ -1,6 +1,5 @@
 //! `aurora init`: writes a starter job file for the project in the working directory.
 
-mod companions;
 mod data;
 mod deployed;
 mod env;

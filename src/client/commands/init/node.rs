@@ -60,9 +60,6 @@ pub(super) fn add_build(project: &mut Project) -> Result<Option<Package>, String
     let json: Value =
         serde_json::from_str(&text).map_err(|error| format!("package.json: {error}"))?;
     project.has_node = true;
-    for (name, _) in json["dependencies"].as_object().into_iter().flatten() {
-        project.depend_on(name);
-    }
     add_version_check(project, &json);
     let manager = add_install(project, &json);
     let package = Package { json, manager };

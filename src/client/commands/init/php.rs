@@ -2,7 +2,7 @@
 
 use super::data;
 use super::project::{Project, Stage};
-use super::tree::{mentions, text};
+use super::tree::mentions;
 use crate::args::default_file::is_file;
 
 const INSTALL: &str = "composer install --no-dev --no-interaction --optimize-autoloader";
@@ -15,7 +15,6 @@ pub(super) fn add(project: &mut Project) {
         return;
     }
     project.tool("composer");
-    project.depend_on(&text("composer.json"));
     if is_file("symfony.lock") {
         // The committed `.env` selects `dev`, whose packages are not installed. The install runs the application.
         project.set("APP_ENV", "prod");

@@ -1,7 +1,7 @@
 //! Derives the build, the processes and the data of the project in the working directory.
 
 use super::tree::{Tree, entries, read};
-use super::{companions, data, env, go, node, php, python, ruby};
+use super::{data, env, go, node, php, python, ruby};
 use crate::args::default_file::is_file;
 use aurora_model::is_identifier;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,8 +73,6 @@ pub(super) struct Project {
     pub data: BTreeMap<String, String>,
     /// The programs that hosts need.
     pub tools: Vec<String>,
-    /// The words of the lists of dependencies, in lowercase and with hyphens.
-    pub dependencies: BTreeSet<String>,
     /// In deploy order.
     pub processes: Vec<Process>,
     /// What keeps it from running, or from being safe in public.
@@ -119,10 +117,7 @@ impl Project {
             });
         }
         data::add(&mut project, tree);
-        companions::add(&mut project, tree);
         env::note_example(&mut project);
-        env::note_signing_key(&mut project, tree);
-        env::note_bundled(&mut project, tree);
         project.steps.sort_by(|a, b| a.0.cmp(&b.0));
         project.add_notes();
         Ok(project)
@@ -207,15 +202,6 @@ impl Project {
 
     pub(super) fn tool(&mut self, name: &str) {
         self.tools.push(name.to_owned());
-    }
-
-    /// Records a list of dependencies, in any format whose comments start with `#`.
-    pub(super) fn depend_on(&mut self, list: &str) {
-        let list = list.to_lowercase().replace('_', "-");
-        for line in list.lines().filter_map(|it| it.split('#').next()) {
-            let words = line.split(|it: char| !it.is_alphanumeric() && !"-/".contains(it));
-            self.dependencies.extend(words.map(str::to_owned));
-        }
     }
 
     /// Sets a variable, unless the user has set it for production. It replaces a secret from a file for development.

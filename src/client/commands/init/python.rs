@@ -38,7 +38,6 @@ pub(super) fn add(project: &mut Project) -> Result<(), String> {
     }
     let files = install.iter().flat_map(|it| &it.files);
     let packages = String::from_iter(files.map(|it| text(it) + "\n"));
-    project.depend_on(&packages);
     let packages = packages.to_lowercase().replace('_', "-");
     let has_gunicorn = packages.contains("gunicorn");
     if has_gunicorn && !project.needs_server() || project.runs("gunicorn") {

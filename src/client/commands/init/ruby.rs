@@ -10,7 +10,6 @@ pub(super) fn add(project: &mut Project) {
         return;
     }
     project.tool("bundle");
-    project.depend_on(&text("Gemfile"));
     project.set("RACK_ENV", "production");
     // Both settings install into the tree, where `bundle exec` finds them again.
     let location = if is_file("Gemfile.lock") {

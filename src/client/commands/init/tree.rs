@@ -89,11 +89,6 @@ pub(super) fn file_name(path: &str) -> &str {
     path.rsplit_once('/').map_or(path, |it| it.1)
 }
 
-/// Returns the directory of a path, which is empty at the top level.
-pub(super) fn parent(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |it| it.0)
-}
-
 /// Returns the normalized path, or `None` unless it is below the project's directory.
 pub(super) fn join(base: &str, path: &str) -> Option<String> {
     let mut names = Vec::new();
