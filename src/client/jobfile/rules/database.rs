@@ -1,5 +1,4 @@
-//! Warns if a database server ignores its password, or has no persistent directory. Docker would give its image an
-//! anonymous volume.
+//! Warns if a database server has no persistent directory. Docker would give its image an anonymous volume.
 
 use super::convert::items;
 use super::image::runs_as_built;
@@ -78,54 +77,6 @@ pub(super) fn warning(job: &Value) -> Option<String> {
         "loses its database whenever its task is replaced. To keep it, {remedy}; if it already runs, dump the \
          database first. If it may be lost, name its directory in disposable=[...]."
     ))
-}
-
-/// PostgreSQL's image trusts connections from loopback, which in a container's own network come only from itself.
-pub(super) fn trust_warning(job: &Value) -> Option<String> {
-    let (repository, _) = super::image::split(job["image"].as_str()?);
-    let options = job["env"]["POSTGRES_INITDB_ARGS"]
-        .as_str()
-        .unwrap_or_default();
-    let is_postgres = POSTGRES_IMAGES.contains(&repository.rsplit('/').next()?);
-    let is_server = is_postgres && job["service"] == true;
-    let has_method = ["--auth=", "--auth ", "--auth-host", "-A"]
-        .iter()
-        .any(|it| options.contains(it));
-    let is_trusting = !has_method
-        || options
-            .replace('=', " ")
-            .replace("--auth-local trust", "")
-            .contains("trust");
-    (is_server && is_trusting && job["network"] == "host").then(|| {
-        "lets every user and task of its host connect without a password, because of network='host'. Remove that, or \
-         add 'POSTGRES_INITDB_ARGS': '--auth-host=scram-sha-256' to env; for existing data, edit its pg_hba.conf too."
-            .to_owned()
-    })
-}
-
-/// Redis has no password by default, and every role can reach an exposed port.
-pub(super) fn redis_warning(job: &Value) -> Option<String> {
-    let (repository, _) = super::image::split(job["image"].as_str().unwrap_or_default());
-    let command = job["command"].to_string();
-    let is_redis = ["redis", "valkey"].iter().any(|name| {
-        repository.rsplit('/').next() == Some(name) || command.contains(&format!("{name}-server"))
-    });
-    // The official Redis image ignores variables such as REDIS_ARGS.
-    let is_read = |name: &str| name == "VALKEY_EXTRA_FLAGS" || command.contains(name);
-    let mut variables = job["env"].as_object().into_iter().flatten();
-    // Only Bitnami's image reads a variable such as REDIS_PASSWORD, and it demands one.
-    let may_have_password = repository.contains("bitnami")
-        || variables
-            .any(|(name, value)| is_read(name) && value.to_string().contains("requirepass"))
-        || ["requirepass", "aclfile", ".conf"]
-            .iter()
-            .any(|it| command.contains(it));
-    (is_redis && !may_have_password && !job["expose"].is_null()).then(|| {
-        "runs Redis without a password, so everyone who reaches its port can use it, as every user and task of the \
-         cluster does. Start it with a configuration file that has 'requirepass {{secret[NAME]}}'; docker.md in the \
-         manual has the job."
-            .to_owned()
-    })
 }
 
 /// Returns the paths of the job's data and writable volumes.
@@ -235,44 +186,6 @@ mod tests {
         ] {
             let found = recommended(&job(image, path));
             assert_eq!(found.as_deref(), wanted, "{image} {path}");
-        }
-    }
-
-    #[test]
-    fn postgres_in_the_network_of_the_host_needs_authentication() {
-        let mut job = job("postgres:17", OLD);
-        assert_eq!(trust_warning(&job), None);
-        job["network"] = "host".into();
-        job["service"] = false.into();
-        assert_eq!(trust_warning(&job), None);
-        job["service"] = true.into();
-        for options in ["", "--auth=trust", "--auth-local=peer"] {
-            job["env"] = json!({"POSTGRES_INITDB_ARGS": options});
-            assert!(trust_warning(&job).unwrap().contains("without a password"));
-        }
-        job["env"] = json!({"POSTGRES_INITDB_ARGS": "--auth-host=scram-sha-256"});
-        assert_eq!(trust_warning(&job), None);
-    }
-
-    #[test]
-    fn exposed_redis_needs_a_password() {
-        for (image, command, is_open) in [
-            (json!("redis:7"), json!(null), true),
-            (json!("valkey/valkey"), json!(["--appendonly", "yes"]), true),
-            (json!(null), json!("redis-server --port $PORT"), true),
-            (
-                json!("redis:7"),
-                json!(["redis-server", "/etc/redis.conf"]),
-                false,
-            ),
-            (json!("nginx"), json!(null), false),
-        ] {
-            let job = json!({"image": image, "command": command, "expose": 6379, "env": {"REDIS_PASSWORD": "a"}});
-            assert_eq!(redis_warning(&job).is_some(), is_open, "{job}");
-        }
-        for (command, is_open) in [("redis-server", true), ("redis-server $REDIS_ARGS", false)] {
-            let job = json!({"command": command, "expose": 6379, "env": {"REDIS_ARGS": "--requirepass a"}});
-            assert_eq!(redis_warning(&job).is_some(), is_open, "{job}");
         }
     }
 

@@ -88,8 +88,6 @@ pub(super) fn warnings(job: &Value, edition: Edition) -> Vec<String> {
     warnings.extend(expansion_warnings(job, edition));
     warnings.extend(super::cron::upload_warning(job));
     warnings.extend(super::database::warning(job));
-    warnings.extend(super::database::trust_warning(job));
-    warnings.extend(super::database::redis_warning(job));
     warnings.extend(super::file_server::warning(job));
     let (is_service, is_cron) = (job["service"] == true, !job["cron_schedule"].is_null());
     if is_service && is_cron {
