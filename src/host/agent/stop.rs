@@ -5,7 +5,7 @@ use super::session::Drain;
 use crate::timeouts;
 use async_channel::Receiver;
 use aurora_base::clock;
-use aurora_model::{ExposedPort, RuntimeConfig, TaskId, TaskReport};
+use aurora_model::{RuntimeConfig, TaskId, TaskReport, software};
 use aurora_net::rt::{self, Shutdown, ShutdownTrigger};
 use futures_lite::FutureExt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,20 +70,12 @@ impl StopGroup {
         let has_own_data = runtime.data.iter().any(|it| it.of.is_none());
         if !has_own_data || runtime.temporary.is_some() {
             Self::WithoutData
-        } else if runtime.expose.iter().all(is_website) {
-            Self::WithData
-        } else {
+        } else if software::stops_as_database(runtime) {
             Self::Database
+        } else {
+            Self::WithData
         }
     }
-}
-
-fn is_website(port: &ExposedPort) -> bool {
-    // A port of an image is not marked as HTTP, so use its name. Without a target, `http` is just the default name of
-    // any port.
-    let is_named = port.target.is_some() && port.name == "http";
-    let is_public_site = port.is_public && !port.is_of_database();
-    port.speaks_http() || is_public_site || is_named || port.target == Some(80)
 }
 
 /// Kills all tasks, including those that arrive in the meantime, and waits until they have exited. Even the last group
@@ -134,6 +126,7 @@ async fn stop_groups(host: &TaskHost) -> BTreeMap<TaskId, StopGroup> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aurora_model::{DataDirectory, ExposedPort};
 
     #[test]
     fn website_images_are_distinguished_from_database_images() {
@@ -155,7 +148,13 @@ mod tests {
                 target,
                 is_http: false,
             };
-            assert_eq!(is_website(&port), expected, "{port:?}");
+            let runtime = RuntimeConfig {
+                data: vec![DataDirectory::new("d".to_owned(), None, None)],
+                expose: vec![port],
+                ..RuntimeConfig::default()
+            };
+            let is_website = StopGroup::of(&runtime) == StopGroup::WithData;
+            assert_eq!(is_website, expected, "{runtime:?}");
         }
     }
 }

@@ -32,6 +32,7 @@ mod request_outcomes;
 mod resources;
 mod runtime;
 pub mod settings;
+pub mod software;
 mod status;
 mod task;
 mod task_kind;

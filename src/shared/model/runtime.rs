@@ -639,12 +639,6 @@ pub struct ExposedPort {
 
 impl ExposedPort {
     const DEFAULT_DRAIN_SECS: u32 = 10;
-    /// The usual ports of MySQL, PostgreSQL, Redis and MongoDB.
-    pub const OF_DATABASES: [u16; 4] = [3306, 5432, 6379, 27017];
-
-    pub fn is_of_database(&self) -> bool {
-        Self::OF_DATABASES.contains(&self.target.unwrap_or(self.port))
-    }
 
     /// Formats the port as a job file's `Expose(...)`, for advice that changes one field.
     pub fn to_job_file(&self) -> String {

@@ -5,6 +5,7 @@ use crate::exit::Outcome;
 use crate::key::ClusterJob;
 use crate::session::Session;
 use aurora_model::Backup;
+use aurora_model::software;
 use aurora_thrift::api::{GetProblemsResult, JobState, Problem};
 use aurora_thrift::service::Request;
 
@@ -70,9 +71,7 @@ impl<'a> Notes<'a> {
     /// Whether a service can answer now. A migration needs its database, whereas a site on an older schema may not
     /// become ready before the migration.
     pub(super) fn can_answer(&self, job: &Job) -> bool {
-        let is_database =
-            job.runtime.own_data().next().is_some() && job.runtime.domain_port().is_none();
-        is_database
+        software::is_restored_as_database(&job.runtime)
             || !self
                 .due
                 .iter()

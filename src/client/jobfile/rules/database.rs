@@ -2,22 +2,9 @@
 
 use super::convert::items;
 use super::image::runs_as_built;
-use aurora_model::ExposedPort;
+use aurora_model::software::{self, DATABASE_PATH_OPTIONS, DatabaseImage, POSTGRES_HOME};
 use serde_json::Value;
 use std::path::Path;
-
-const POSTGRES_IMAGES: [&str; 3] = ["pgvector", "postgis", "postgres"];
-/// From PostgreSQL 18 on, this is the volume, and each major version has a directory in it.
-const POSTGRES_HOME: &str = "/var/lib/postgresql";
-/// Parts of the server options that move the database, or that name a configuration file, which may move it.
-const MOVING_OPTIONS: [&str; 6] = [
-    "config",
-    "data-directory",
-    "data_directory",
-    "datadir",
-    "dbpath",
-    "defaults-",
-];
 
 /// Where an image stores its database.
 struct Layout {
@@ -46,11 +33,10 @@ pub(super) fn warning(job: &Value) -> Option<String> {
     let (repository, tag) = super::image::split(job["image"].as_str().unwrap_or_default());
     let mut parts = repository.rsplit('/');
     let name = parts.next()?;
-    let layout = match name {
-        "mariadb" | "mysql" => Some(Layout::at("/var/lib/mysql")),
-        "mongo" => Some(Layout::at("/data/db")),
-        _ if POSTGRES_IMAGES.contains(&name) => postgres_layout(job, name, tag),
-        _ => return port_warning(job),
+    let layout = match DatabaseImage::named(name) {
+        Some(DatabaseImage::Fixed(directory)) => Some(Layout::at(directory)),
+        Some(DatabaseImage::Postgres) => postgres_layout(job, name, tag),
+        None => return port_warning(job),
     };
     // Other publishers, such as Bitnami, use other paths.
     let is_official = parts
@@ -89,8 +75,9 @@ fn mounts(job: &Value) -> Vec<&Value> {
 
 /// Recognizes any other server by its port. Redis may write nothing that an inspection finds until it stops.
 fn port_warning(job: &Value) -> Option<String> {
-    let mut ports = items(&job["expose"]).flat_map(|it| [it, &it["target"], &it["port"]]);
-    let port = ports.find(|port| ExposedPort::OF_DATABASES.iter().any(|it| **port == *it))?;
+    let ports = items(&job["expose"]).flat_map(|it| [&it["target"], &it["port"]]);
+    let mut numbers = ports.filter_map(|port| u16::try_from(port.as_u64()?).ok());
+    let port = numbers.find(|number| software::is_database_port(*number))?;
     if !mounts(job).is_empty() || !job["paths"][0].is_null() {
         return None;
     }
@@ -140,7 +127,10 @@ fn may_move_database(job: &Value) -> bool {
     for argument in items(&job["command"]).filter_map(Value::as_str) {
         let is_short_option = ["-D", "-f", "-h"].iter().any(|it| argument.starts_with(it));
         let is_script = argument.ends_with("sh");
-        if is_short_option || is_script || MOVING_OPTIONS.iter().any(|it| argument.contains(it)) {
+        if is_short_option
+            || is_script
+            || DATABASE_PATH_OPTIONS.iter().any(|it| argument.contains(it))
+        {
             return true;
         }
     }

@@ -251,8 +251,7 @@ pub(super) fn overwrite_warnings(job: &Value) -> impl Iterator<Item = String> {
 pub(super) fn single_file_warnings(job: &Value) -> impl Iterator<Item = String> {
     items(&job["data"]).filter_map(|data| {
         let link = DataDirectory::new(name(data), text(&data["path"]), None).link?;
-        let extension = link.path.rsplit('.').next()?;
-        let is_database = ["db", "db3", "s3db", "sqlite", "sqlite3"].contains(&extension);
+        let is_database = aurora_model::software::has_sqlite_extension(&link.path);
         (link.is_file && !is_database).then(|| {
             format!(
                 "Data('{}') is the single file {}. A program that saves it by renaming a new file, as many do, \
