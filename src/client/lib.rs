@@ -35,6 +35,7 @@ pub mod transport;
 mod tty;
 mod uptime;
 mod wait;
+pub mod warnings;
 
 pub use commands::cluster_backup::deploys::UnfinishedDeploys;
 pub use commands::cluster_backup::ports::NeededPorts;

@@ -24,6 +24,7 @@ use crate::session::{Session, configuration_error};
 use crate::task::wire_runtime;
 use crate::transport::scheduler::Upload;
 use crate::tty::progress_bar;
+use crate::warnings;
 use archive::Usage;
 use aurora_archive::Listing;
 use aurora_base::{format, terminal};
@@ -60,6 +61,7 @@ pub(crate) fn pack(
     let base = job_file.parent().filter(|it| !it.as_os_str().is_empty());
     let (base, outputs) = (base.unwrap_or(Path::new(".")), build_outputs(job));
     let key = job.key.clone();
+    let printed = warnings::on_load(job);
     let has_steps = wire_runtime(&job.config).is_some_and(|it| it.build_steps.is_some());
     let has_parts = job.job["clean_workdir"] == true;
     let is_clean = job.job["clean_upload"] == true;
@@ -118,8 +120,11 @@ pub(crate) fn pack(
             job.archives.push(archive);
         }
     }
-    for (_, warning) in job.unused_ports.drain(..) {
-        session.ctx.warn(&warning);
+    job.source.has_unread_templates = false;
+    for warning in warnings::on_load(job) {
+        if !printed.contains(&warning) {
+            session.ctx.warn(&warning);
+        }
     }
     Ok(())
 }

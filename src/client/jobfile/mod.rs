@@ -11,13 +11,15 @@ mod lines;
 mod loader;
 mod python;
 mod rules;
+mod source;
 mod source_map;
 mod tiers;
 
 pub use loader::Loader;
 pub(crate) use python::EvaluatedJob;
 pub use rules::JobFile;
-pub(crate) use rules::{EDITION_HINT, backup_job_names, has_image, templates};
+pub(crate) use rules::{EDITION_HINT, backup_job_names, has_image, split_image, templates};
+pub(crate) use source::Source;
 
 use crate::files::Archive;
 use aurora_model::tier::{Tier, Tiers};
@@ -28,7 +30,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use thiserror::Error;
 
-const AURORA_EXECUTOR: &str = "AuroraExecutor";
+pub(crate) const AURORA_EXECUTOR: &str = "AuroraExecutor";
 
 /// The four parts of a job key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -98,8 +100,8 @@ pub struct LoadedJob {
     pub config: JobConfiguration,
     /// The packed `Files`. `Session::load` adds them here and to `config`.
     pub(crate) archives: Vec<Arc<Archive>>,
-    /// The ports that only a template can still use, each with the warning that packing prints if none does.
-    pub(crate) unused_ports: Vec<(String, String)>,
+    /// How the job was written.
+    pub(crate) source: Source,
     /// The update settings, or the reason why `update_config` is invalid (exit status 3).
     pub update: Result<JobUpdateSettings, InvalidUpdateConfig>,
     /// The names of the file's hooks, if the job enables them.

@@ -1,11 +1,10 @@
 //! Plans a revert as the deploy of a stored version.
 
 use super::current::versions;
-use super::network;
 use super::step::{Action, Kind, Step};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
-use crate::jobfile::{LoadedJob, LoadedKey};
+use crate::jobfile::{LoadedJob, LoadedKey, Source};
 use crate::key::ClusterJob;
 use crate::session::Session;
 use aurora_thrift::api::{PlanRevertResult, RevertJob};
@@ -52,7 +51,7 @@ pub(crate) fn plan(
         job: serde_json::Value::Null,
         config,
         archives: Vec::new(),
-        unused_ports: Vec::new(),
+        source: Source::default(),
         update: Ok(version.settings.unwrap_or_default()),
         hooks: Vec::new(),
         at: 0,
@@ -74,6 +73,6 @@ pub(crate) fn plan(
     step.warnings = planned.warnings;
     step.versions = Some(found);
     step.note_major_changes();
-    network::annotate(&mut step, &wanted);
+    step.add_job_warnings(&wanted);
     Ok(step)
 }

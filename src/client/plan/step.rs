@@ -16,6 +16,7 @@ use crate::task::{
 };
 use crate::transport::scheduler::{COMMAND_FAILURE, Retry};
 use crate::wait::{self, Stopping};
+use crate::warnings;
 use aurora_model::RuntimeConfig;
 use aurora_policy::update::consequences::{major_changes, public_changes};
 use aurora_thrift::api::{
@@ -221,7 +222,7 @@ impl Step {
             application_name: self.application_name.clone(),
             ..Self::new(self.key.clone(), self.job.clone())
         };
-        super::network::annotate(&mut step, &wanted);
+        step.add_job_warnings(&wanted);
         let mut update = active(session, &step.key)?;
         loop {
             let mut planned = step.clone();
@@ -274,6 +275,13 @@ impl Step {
             self.note_major_changes();
         }
         super::overlap::annotate(session, self)
+    }
+
+    /// Adds the lines of the table of warnings. `wanted` is the task as the scheduler has completed it.
+    pub(super) fn add_job_warnings(&mut self, wanted: &TaskConfig) {
+        let lines = warnings::in_plan(&warnings::Job::completed(&self.job, wanted));
+        self.warnings.extend(lines.warnings);
+        self.hints.extend(lines.notes);
     }
 
     pub(super) fn note_major_changes(&mut self) {

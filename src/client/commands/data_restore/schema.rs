@@ -4,8 +4,7 @@ use super::jobs::{Job, sudo};
 use crate::exit::Outcome;
 use crate::key::ClusterJob;
 use crate::session::Session;
-use aurora_model::Backup;
-use aurora_model::software;
+use aurora_model::{Backup, software};
 use aurora_thrift::api::{GetProblemsResult, JobState, Problem};
 use aurora_thrift::service::Request;
 

@@ -7,6 +7,7 @@ use super::convert::{items, text};
 use super::node::ValidationError;
 use super::runtime::number;
 use super::{KEY_PARTS, RawJob};
+use crate::jobfile::source::BackupCommands;
 use crate::jobfile::source_map::SourceMap;
 use crate::jobfile::{LoadedJob, LoadedKey};
 use aurora_model::{Backup, DatabaseServer, Retention, RuntimeConfig};
@@ -132,27 +133,22 @@ pub(super) fn convert(job: &Value, config: &mut RuntimeConfig) -> Result<(), Val
 }
 
 /// Lets the dump of a backup job run in another job if the owner is no service. `siblings` are the file's rendered
-/// jobs of the same role and environment. Returns a warning if none of them is fit for that.
-pub(super) fn place_dump(
-    job: &mut LoadedJob,
-    siblings: impl Iterator<Item = Value>,
-) -> Option<String> {
-    let runtime = job.config.task_config.as_mut()?.runtime.as_mut()?;
-    let backup = runtime.backup.as_mut().filter(|it| it.dump.is_some())?;
+/// jobs of the same role and environment.
+pub(super) fn place_dump(job: &mut LoadedJob, siblings: impl Iterator<Item = Value>) {
+    let task = job.config.task_config.as_mut();
+    let backup = task.and_then(|task| task.runtime.as_mut()?.backup.as_mut());
+    let Some(backup) = backup.filter(|backup| backup.dump.is_some()) else {
+        return;
+    };
     let services = Vec::from_iter(siblings.filter(|it| it["service"] == true));
     let own = &job.job["data"][0];
     if services.iter().any(|it| it["name"] == own["of"]) {
-        return None;
+        return;
     }
     backup.runs_in_sharer = Some(true);
     let mut shared = services.iter().flat_map(|it| items(&it["data"]));
     let is_shared = shared.any(|it| it["of"] == own["of"] && it["name"] == own["name"]);
-    (!is_shared).then(|| {
-        format!(
-            "{}: its dump runs in a service that shares the directory, and this file has none. Add one, or omit `dump`",
-            job.key
-        )
-    })
+    job.source.lacks_dump_service = !is_shared;
 }
 
 fn conflict(job: &Value, config: &RuntimeConfig, backup: &Backup) -> Option<&'static str> {
@@ -231,42 +227,14 @@ fn settings(given: &Value) -> Result<Backup, ValidationError> {
     })
 }
 
-/// Whether a command dumps one PostgreSQL database with its grants, which need users that it omits.
-fn omits_users(dump: &str) -> bool {
-    let words = Vec::from_iter(dump.split(|it: char| it.is_whitespace() || "/;|&(".contains(it)));
-    let has = |word| words.contains(&word);
-    has("pg_dump")
-        && !["pg_dumpall", "--no-acl", "--no-privileges", "-x"]
-            .into_iter()
-            .any(has)
-}
-
-/// Even `set -e` ignores a failure of `a` in `a && b; c`.
-fn hides_failure(command: &str) -> bool {
-    let rest = command.trim().split_once("&&");
-    rest.is_some_and(|it| it.1.trim().contains([';', '\n']))
-}
-
-/// Warns about commands whose backup could count as good, and yet not be restorable.
-pub(super) fn warnings(job: &Value) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for data in items(&job["data"]).filter(|it| has_job(it)) {
-        let command = |field| data["backup"][field].as_str().unwrap_or_default();
-        for field in ["dump", "restore"]
-            .into_iter()
-            .filter(|it| hides_failure(command(*it)))
-        {
-            warnings.push(format!(
-                "in `{field}`, a failure before && goes unnoticed if another command follows. Use ; instead"
-            ));
-        }
-        if omits_users(command("dump")) {
-            let warning = "pg_dump omits other databases and all users, and one GRANT makes its restore fail. Replace \
-                           `dump` and `restore` with database='postgres', and start a backup. That loads an earlier \
-                           one only if it is a plain dump of the default database, so keep your old `restore` for \
-                           others";
-            warnings.push(warning.to_owned());
-        }
+/// Returns the commands of the backups that get a job.
+pub(super) fn commands(job: &Value) -> Vec<BackupCommands> {
+    let mut commands = Vec::new();
+    for data in items(&job["data"]).filter(|data| has_job(data)) {
+        commands.push(BackupCommands {
+            dump: text(&data["backup"]["dump"]),
+            restore: text(&data["backup"]["restore"]),
+        });
     }
-    warnings
+    commands
 }

@@ -4,7 +4,7 @@ use super::convert::integer;
 use super::node::{Node, ValidationError};
 use super::ports::PortTarget;
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 pub(super) const LIST_COMMAND: &str = "as a list applies only to a job with an image and no processes; write one \
     string, such as 'python3 app.py', or task=Task(processes=[Process(name='a', cmdline='...'), ...]) for several \
@@ -56,19 +56,8 @@ pub(super) fn check_identifiers(job: &Value) -> Result<(), ValidationError> {
 /// Checks the ports of `announce`.
 pub(super) fn check_announce(
     job: &Value,
-    referenced: &BTreeSet<String>,
     ends: &BTreeMap<String, PortTarget>,
-    warnings: &mut Vec<String>,
 ) -> Result<(), ValidationError> {
-    let Some(announce) = job.get("announce") else {
-        return Ok(());
-    };
-    let primary = announce["primary_port"].as_str().unwrap_or_default();
-    if !referenced.contains(primary) && !ends.contains_key(primary) {
-        warnings.push(format!(
-            "announced port {primary} is neither used by a process nor in the portmap"
-        ));
-    }
     let fixed = ends.values().any(|end| *end == PortTarget::Number);
     if fixed && job["constraints"].get("dedicated").is_none() {
         return Err(ValidationError::new(
@@ -79,8 +68,8 @@ pub(super) fn check_announce(
     Ok(())
 }
 
-/// Checks the rules for which upstream's client exits with status 1, and adds warnings.
-pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(), ValidationError> {
+/// Checks the rules for which upstream's client exits with status 1.
+pub(super) fn check_rules(job: &Value) -> Result<(), ValidationError> {
     let allowed = integer(&job["update_config"]["max_total_failures"]);
     let instances = integer(&job["instances"]);
     let field = ".update_config.max_total_failures";
@@ -111,48 +100,5 @@ pub(super) fn check_rules(job: &Value, warnings: &mut Vec<String>) -> Result<(),
             ));
         }
     }
-    let key = ["cluster", "role", "environment", "name"];
-    let key = key.map(|name| job[name].as_str().unwrap_or_default());
-    let key = key.join("/");
-    if job["production"] == true && job.get("tier").is_none() {
-        warnings.push(format!(
-            "{key}: `production` is deprecated; set `tier` instead, for example tier = 'preferred'"
-        ));
-    }
-    let mut found = super::isolation::warnings(job);
-    found.extend(super::backup::warnings(job));
-    found.extend(super::runtime::overwrite_warnings(job));
-    found.extend(super::runtime::single_file_warnings(job));
-    found.extend(unused_field_warnings(job).into_iter().map(str::to_owned));
-    warnings.extend(found.iter().map(|text| format!("{key}: {text}")));
     Ok(())
-}
-
-/// Returns warnings for fields that have no effect.
-fn unused_field_warnings(job: &Value) -> Vec<&'static str> {
-    let task = &job["task"];
-    let processes = task["processes"].as_array();
-    let config = &job["executor_config"];
-    let all = [
-        (
-            job["task_links"]
-                .as_object()
-                .is_some_and(|links| !links.is_empty()),
-            "`task_links` has no effect",
-        ),
-        (
-            task.get("user").is_some(),
-            "`user` of the task has no effect: it runs as the job's role",
-        ),
-        (
-            processes.is_some_and(|all| all.iter().any(|one| one.get("resources").is_some())),
-            "`resources` of a process have no effect: only the task's resources apply",
-        ),
-        (
-            config["name"] == crate::jobfile::AURORA_EXECUTOR && config["data"] != "",
-            "`data` of executor_config has no effect: AuroraExecutor receives the job instead",
-        ),
-    ];
-    let applicable = all.into_iter().filter(|(is_so, _)| *is_so);
-    applicable.map(|(_, text)| text).collect()
 }

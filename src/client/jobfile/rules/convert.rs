@@ -126,16 +126,6 @@ fn notify_format(given: &Value) -> Result<Option<String>, ValidationError> {
     Ok(text(given))
 }
 
-/// Returns a warning if a job would send the default format to a service that expects another.
-pub(super) fn notify_warning(job: &Value) -> Option<ValidationError> {
-    let notify = job.get("notify").filter(|it| it["format"].is_null())?;
-    let name = aurora_model::NotifyFormat::suggest(notify["url"].as_str()?)?.name();
-    let message = format!(
-        "this service expects format='{name}'; set it, or format='json' to keep the default"
-    );
-    Some(ValidationError::new(".notify", message))
-}
-
 fn notify_url(given: &Value) -> Result<Option<NotifyUrl>, ValidationError> {
     let Some(url) = text(given) else {
         return Ok(text(&given["name"]).map(NotifyUrl::Secret));

@@ -81,7 +81,7 @@ pub(super) fn expand_shorthand(job: &mut Value) -> Result<(), ValidationError> {
 }
 
 /// Splits a reference into its name and the rest: a tag, a digest, or both.
-pub(super) fn split(image: &str) -> (&str, &str) {
+pub(crate) fn split(image: &str) -> (&str, &str) {
     // An earlier colon precedes the registry's port.
     let start = image.rfind('/').unwrap_or(0);
     let mut separators = image.match_indices([':', '@']).map(|(at, _)| at);

@@ -3,7 +3,6 @@
 use super::convert::items;
 use super::image::has_image;
 use super::node::ValidationError;
-use aurora_model::failure_text::MAIL_REMEDY;
 use aurora_model::{BlockedTraffic, Isolation};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -65,47 +64,4 @@ pub(super) fn blocked_traffic(job: &Value) -> Result<BlockedTraffic, ValidationE
         return Err(ValidationError::new(".network_allow", message));
     }
     Ok(BlockedTraffic { host, link_local })
-}
-
-/// Warns about paths that undo the isolation, and about hidden ones that no deploy would reveal.
-pub(super) fn warnings(job: &Value) -> Vec<String> {
-    let Ok(Some(Isolation { paths })) = convert(job) else {
-        return Vec::new();
-    };
-    let homes = paths
-        .iter()
-        .filter(|it| Isolation::is_personal(Path::new(it)));
-    let mut all = Vec::from_iter(homes.map(|it| format!("with the path {it}, a task can act as its user, as through ~/.ssh. List a smaller directory")));
-    if let Some(queue) = paths
-        .iter()
-        .find(|it| Isolation::is_mail_queue(Path::new(it)))
-    {
-        let remedy = MAIL_REMEDY.trim_end_matches('.');
-        all.push(format!(
-            "the path {queue} does not let a task send mail. {remedy}"
-        ));
-    }
-    let own = [
-        "/aurora-sandbox",
-        aurora_model::workdir::HOST_MOUNT,
-        "/dev",
-        "/proc",
-        "/sys",
-        "/tmp",
-    ]
-    .map(str::to_owned);
-    let view = Isolation {
-        paths: [&paths[..], &own].concat(),
-    };
-    let holders = crate::jobfile::build_steps(job).iter().chain([job]);
-    let directories = holders
-        .filter_map(|it| it["env"]["PATH"].as_str())
-        .flat_map(|it| it.split(':'));
-    for directory in BTreeSet::from_iter(directories) {
-        if directory.starts_with('/') && !view.shows(Path::new(directory)) {
-            all.push(format!("PATH has {directory}, which an isolated task does not see. Add its installation to `paths`"));
-        }
-    }
-    all.extend(super::cron::hidden_path_warning(job, &view));
-    all
 }

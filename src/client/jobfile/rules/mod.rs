@@ -6,11 +6,8 @@
 mod backup;
 mod checks;
 mod convert;
-mod cron;
-mod database;
 mod edition;
 mod equivalents;
-mod file_server;
 mod image;
 mod isolation;
 mod node;
@@ -23,6 +20,7 @@ mod schema;
 mod secrets;
 mod short;
 mod sizes;
+mod source;
 pub(crate) mod templates;
 mod update;
 
@@ -31,7 +29,7 @@ mod tests;
 
 pub(crate) use backup::backup_job_names;
 pub(crate) use edition::HINT as EDITION_HINT;
-pub(crate) use image::has_image;
+pub(crate) use image::{has_image, split as split_image};
 pub(super) use node::ValidationError;
 pub(super) use render::Binding;
 
@@ -76,6 +74,21 @@ struct Job {
     edition: Edition,
     source_map: SourceMap,
     problem: Option<ValidationError>,
+}
+
+impl Job {
+    /// Formats the file, line and path of a field.
+    fn locate(&self, field: &str) -> String {
+        match self.source_map.of(field) {
+            Some((file, line)) => format!("{file}:{line}: {}{field}", self.root),
+            None => format!("{}{field}", self.root),
+        }
+    }
+
+    /// Formats a field error on one line.
+    fn describe(&self, error: &ValidationError) -> String {
+        format!("{}: {}", self.locate(&error.field), error.message)
+    }
 }
 
 /// A parsed job file whose jobs are not fully validated yet.
@@ -227,9 +240,8 @@ impl JobFile {
         };
         for job in self.chosen(select)? {
             let mut loaded = self.convert(job, user, &mut response.warnings)?;
-            response
-                .warnings
-                .extend(backup::place_dump(&mut loaded, self.siblings(job)));
+            backup::place_dump(&mut loaded, self.siblings(job));
+            response.warnings.extend(crate::warnings::on_load(&loaded));
             response.jobs.push(loaded);
         }
         Ok(response)
@@ -356,12 +368,10 @@ impl JobFile {
             whole["instances"] = RuntimeConfig::PER_HOST.into();
         }
         checks::check_identifiers(&whole).map_err(invalid)?;
-        renderer.warnings.extend(convert::notify_warning(&whole));
-        warnings.extend(renderer.warnings.iter().map(|it| self.describe(job, it)));
+        warnings.extend(renderer.warnings.iter().map(|it| job.describe(it)));
         let key = self.key_of(job);
-        for text in equivalents::warnings(&whole, job.edition) {
-            warnings.push(format!("Warning: {key} {text}"));
-        }
+        let mut source = source::read(&whole, job.edition);
+        source.notify_location = job.locate(".notify");
         short::expand(&mut whole).map_err(invalid)?;
         runtime::normalize_stop_signals(&mut whole).map_err(invalid)?;
         image::expand_shorthand(&mut whole).map_err(invalid)?;
@@ -378,15 +388,16 @@ impl JobFile {
         let data = convert::executor_data(&whole);
         let runtime = runtime::config(&whole, &renderer.open, &ends).map_err(invalid)?;
         let passed = ports::requested(&ports::passed(&renderer.open), &ends);
-        let unused_ports = runtime::warn_unused_ports(&whole, &key, &runtime, &passed, warnings);
+        source.passed_ports = passed.into_iter().collect();
+        source.referenced_ports = referenced;
         let config =
             convert::config(&whole, &key, user, &ports, &runtime, &data).map_err(invalid)?;
         sizes::check(&whole, &data).map_err(invalid)?;
-        checks::check_announce(&whole, &referenced, &ends, warnings).map_err(invalid)?;
+        checks::check_announce(&whole, &ends).map_err(invalid)?;
         let update = update::settings(&whole["update_config"]).map_err(|error| {
-            super::InvalidUpdateConfig(self.describe(job, &error.inside(".update_config")))
+            super::InvalidUpdateConfig(job.describe(&error.inside(".update_config")))
         });
-        checks::check_rules(&whole, warnings)
+        checks::check_rules(&whole)
             .map_err(|error| self.load_error(FileErrorKind::Fatal, job, error))?;
         let hooks = if whole["enable_hooks"] == true {
             self.hooks.clone()
@@ -399,7 +410,7 @@ impl JobFile {
             hooks,
             config,
             archives: Vec::new(),
-            unused_ports,
+            source,
             update,
             job: whole,
         })
@@ -439,14 +450,6 @@ impl JobFile {
             .render(&job.node, &Vec::new(), "")
             .map_err(|error| self.load_error(FileErrorKind::Type, job, error))?;
         renderer.open.first().map_or(Ok(()), reject)
-    }
-
-    /// Formats a field error on one line.
-    fn describe(&self, job: &Job, error: &ValidationError) -> String {
-        let ValidationError { field, message } = error;
-        let location = job.source_map.of(field);
-        let location = location.map_or_else(String::new, |(file, line)| format!("{file}:{line}: "));
-        format!("{location}{}{field}: {message}", job.root)
     }
 
     fn load_error(&self, kind: FileErrorKind, job: &Job, error: ValidationError) -> LoadError {

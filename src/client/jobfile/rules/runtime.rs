@@ -5,11 +5,10 @@ use super::node::ValidationError;
 use super::ports::PortTarget;
 use super::render::UnboundRef;
 use super::secrets;
-use crate::jobfile::{LoadedKey, build_steps};
+use crate::jobfile::build_steps;
 use aurora_model::{Build, DataDirectory, ExposedPort, Network, RuntimeConfig};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::path::Path;
 
 /// Long enough to notice a program that fails at startup. An update also waits for an exposed port to become ready.
 pub(super) const SHORT_WATCH_SECS: u32 = 2;
@@ -207,70 +206,6 @@ fn paths(list: &Value) -> Vec<String> {
         .filter_map(Value::as_str)
         .map(normalize)
         .collect()
-}
-
-/// Warns about exposed ports that are not `passed` to the task. If the job has templates, which have yet to be read,
-/// returns the ports with their warnings instead.
-pub(super) fn warn_unused_ports(
-    job: &Value,
-    key: &LoadedKey,
-    config: &RuntimeConfig,
-    passed: &[String],
-    warnings: &mut Vec<String>,
-) -> Vec<(String, String)> {
-    let exposed = config.expose.iter();
-    let unused = exposed.filter(|it| it.target.is_none() && !passed.contains(&it.name));
-    let warning = |port| format!("{key}: {}", unused_port_warning(port));
-    if items(&job["files"]).any(|it| it["render"] == true) {
-        return unused.map(|it| (it.name.clone(), warning(it))).collect();
-    }
-    warnings.extend(unused.map(warning));
-    Vec::new()
-}
-
-/// Returns a warning for each `Files` or secret file whose destination is in a data directory.
-pub(super) fn overwrite_warnings(job: &Value) -> impl Iterator<Item = String> {
-    let variables = job["env"]
-        .as_object()
-        .into_iter()
-        .flat_map(|it| it.values());
-    items(&job["files"]).chain(variables).filter_map(|item| {
-        let path = item["to"].as_str().or(item["file"].as_str())?;
-        // Data at a relative path hides uploads instead, which the plan reports.
-        let contains = |top: &str| top.starts_with('/') && Path::new(path).starts_with(top);
-        let data = items(&job["data"]).find(|it| it["path"].as_str().is_some_and(contains))?;
-        Some(format!(
-            "{path} is in Data('{}'), so every start overwrites the stored files of the same name. To keep them, \
-             choose another path.",
-            name(data)
-        ))
-    })
-}
-
-/// Returns a warning for each `Data` that is a single file, unless its name is that of a SQLite database.
-pub(super) fn single_file_warnings(job: &Value) -> impl Iterator<Item = String> {
-    items(&job["data"]).filter_map(|data| {
-        let link = DataDirectory::new(name(data), text(&data["path"]), None).link?;
-        let is_database = aurora_model::software::has_sqlite_extension(&link.path);
-        (link.is_file && !is_database).then(|| {
-            format!(
-                "Data('{}') is the single file {}. A program that saves it by renaming a new file, as many do, \
-                 cannot save its changes there. Keep the file in a directory, and declare that. If it \
-                 is a directory, add a slash.",
-                name(data),
-                link.path
-            )
-        })
-    })
-}
-
-/// Returns the warning for an `Expose` whose port is never passed to the task, which therefore cannot become ready.
-fn unused_port_warning(ExposedPort { name, port, .. }: &ExposedPort) -> String {
-    format!(
-        "port {port} is forwarded to {{{{thermos.ports[{name}]}}}}, which no cmdline or env uses. \
-         The task becomes ready only if it listens there, not on {port}; for a fixed port, set `target`. \
-         With edition = 3, $PORT is the first port of `expose`, unless `env` sets it."
-    )
 }
 
 fn exposed_port(

@@ -165,25 +165,16 @@ mod tests {
     }
 
     #[test]
-    fn only_destinations_in_data_get_a_warning() {
-        let files = "files=[Secret('a', file='/d/a'), Files('b', to='/d'), Files('c', to='/dd')]";
-        let job = load(&format!("{files}, data=[Data('d', '/d')]"))
-            .unwrap()
-            .job;
-        assert_eq!(jobfile::rules::runtime::overwrite_warnings(&job).count(), 2);
-    }
-
-    #[test]
     fn templates_use_ports_and_only_declared_data() {
         let mut job = load("files=[Files('f', render=True)], expose=[Expose('http', 80)]").unwrap();
-        assert_eq!(job.unused_ports.len(), 1);
+        assert!(job.source.passed_ports.is_empty());
         templates::scan(
             &mut job,
             "f",
             b"\xff{{thermos.ports[http]}} {{ x }} {{&data[a]}}",
         )
         .unwrap();
-        assert_eq!(job.unused_ports, []);
+        assert!(job.source.passed_ports.contains("http"));
         assert!(templates::scan(&mut job, "f", b"{{data[a]}}").is_err());
     }
 }

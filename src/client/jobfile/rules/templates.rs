@@ -40,7 +40,7 @@ fn add_port(job: &mut LoadedJob, name: &str) -> Result<(), String> {
     let aliases = ports::resolved(&job.job["announce"]["portmap"])?;
     let resources = &mut job.config.task_config.get_or_insert_default().resources;
     for name in ports::requested(&[name.to_owned()].into(), &aliases) {
-        job.unused_ports.retain(|(port, _)| *port != name);
+        job.source.passed_ports.insert(name.clone());
         let is_before = |it: &Resource| !matches!(it, Resource::NamedPort(port) if *port >= name);
         let at = resources.partition_point(is_before);
         let port = Resource::NamedPort(name);

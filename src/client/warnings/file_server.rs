@@ -1,7 +1,6 @@
 //! Warns if a public job serves its whole working directory, and that has more than the release.
 
-use super::convert::items;
-use serde_json::Value;
+use super::Job;
 
 /// Servers of the working directory that show hidden files, each with its options for another directory.
 const SERVERS: [(&str, &[&str]); 4] = [
@@ -11,14 +10,13 @@ const SERVERS: [(&str, &[&str]); 4] = [
     ("php -S", &["-t", "--docroot"]),
 ];
 
-/// Returns the warning for a rendered job whose short form is not expanded yet.
-pub(super) fn warning(job: &Value) -> Option<String> {
-    let is_public = items(&job["expose"]).any(|it| it["public"] == true);
-    if !is_public && job["domain"].is_null() {
+pub(super) fn serves_private_files(job: &Job<'_>) -> Option<String> {
+    let is_public = job.runtime.expose.iter().any(|exposed| exposed.is_public);
+    if !is_public && job.runtime.domains.is_empty() {
         return None;
     }
     let contents = private_contents(job)?;
-    let command = job["command"].as_str()?;
+    let command = job.shell_command()?;
     let (server, options) = SERVERS.into_iter().find(|it| command.contains(it.0))?;
     let (before, after) = command.split_once(server)?;
     let mut arguments = after.split([' ', '=']);
@@ -35,29 +33,28 @@ pub(super) fn warning(job: &Value) -> Option<String> {
 }
 
 /// Names what the working directory has beside the release.
-fn private_contents(job: &Value) -> Option<&'static str> {
-    if job["clean_workdir"] != true {
+fn private_contents(job: &Job<'_>) -> Option<&'static str> {
+    let runtime = &job.runtime;
+    if !runtime.has_clean_workdir {
         return Some("any secret files, data and logs");
     }
-    let is_relative = |path: &Value| path.as_str().is_some_and(|it| !it.starts_with('/'));
-    let variables = job["env"]
-        .as_object()
-        .into_iter()
-        .flat_map(|it| it.values());
-    if items(&job["files"])
-        .chain(variables)
-        .any(|it| is_relative(&it["file"]))
+    if runtime
+        .secret_files
+        .iter()
+        .any(|file| !file.path.starts_with('/'))
     {
         return Some("its secret files");
     }
-    let has_data = items(&job["data"]).any(|it| is_relative(&it["path"]));
+    let has_data = runtime.data.iter().any(|data| data.link.is_some());
     has_data.then_some("its data")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::warnings::tests::warns;
     use serde_json::json;
+
+    const NAME: &str = "served-directory";
 
     #[test]
     fn public_server_needs_a_directory_of_its_own() {
@@ -70,11 +67,11 @@ mod tests {
             ("php -S 0.0.0.0:$PORT index.php", false),
             ("gunicorn app:app", false),
         ] {
-            let with_port = json!({"command": command, "expose": [{"public": true}]});
+            let with_port = json!({"command": command, "expose": [{"name": "http", "port": 80, "public": true}]});
             let with_domain = json!({"command": command, "domain": "example.com"});
-            assert_eq!(warning(&with_domain).is_some(), is_exposed, "{command}");
-            assert_eq!(warning(&with_port).is_some(), is_exposed, "{command}");
-            assert_eq!(warning(&json!({"command": command, "expose": [{}]})), None);
+            assert_eq!(warns(NAME, &with_domain), is_exposed, "{command}");
+            assert_eq!(warns(NAME, &with_port), is_exposed, "{command}");
+            assert!(!warns(NAME, &json!({"command": command, "expose": 80})));
         }
     }
 
@@ -92,7 +89,7 @@ mod tests {
             ),
         ] {
             let job = json!({"command": "php -S :$PORT", "domain": "example.com", "clean_workdir": true, field: value});
-            assert_eq!(warning(&job).is_some(), is_exposed, "{job}");
+            assert_eq!(warns(NAME, &job), is_exposed, "{job}");
         }
     }
 }

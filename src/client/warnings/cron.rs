@@ -1,8 +1,6 @@
 //! Warns if a cron job cannot find its program. No deploy runs it, so the failure would come only at its first run.
 
-use super::image::has_image;
-use aurora_model::Isolation;
-use serde_json::Value;
+use super::{Job, isolation};
 use std::path::Path;
 
 const INTERPRETERS: [&str; 10] = [
@@ -31,12 +29,13 @@ fn invocation(command: &str) -> Option<[&str; 2]> {
 }
 
 /// Warns if a string `command` runs a file of the project without uploading it.
-pub(super) fn upload_warning(job: &Value) -> Option<String> {
-    let has_files = has_image(job) || !job["files"].is_null() || !job["build"].is_null();
-    if job["cron_schedule"].is_null() || has_files {
+pub(super) fn missing_upload(job: &Job<'_>) -> Option<String> {
+    let has_files =
+        job.source.has_files || !job.runtime.files.is_empty() || job.runtime.has_build();
+    if !job.is_cron() || job.has_image() || has_files {
         return None;
     }
-    let [program, argument] = invocation(job["command"].as_str()?)?;
+    let [program, argument] = invocation(job.shell_command()?)?;
     let is_script = SCRIPT_SUFFIXES.iter().any(|it| argument.ends_with(it));
     let is_relative = !argument.starts_with(['/', '~', '$', '{']);
     let script = if program.starts_with("./") {
@@ -51,14 +50,15 @@ pub(super) fn upload_warning(job: &Value) -> Option<String> {
     ))
 }
 
-/// Warns if the first process of a job in the long form needs a path outside its `view`.
-pub(super) fn hidden_path_warning(job: &Value, view: &Isolation) -> Option<String> {
+/// Warns if the first process of an isolated job needs a path that it does not see.
+pub(super) fn hidden_path(job: &Job<'_>) -> Option<String> {
     // The agent provides the program of a backup.
-    if job["cron_schedule"].is_null() || super::backup::is_backup_job(job) {
+    if !job.is_cron() || job.runtime.backup.is_some() {
         return None;
     }
-    let words = invocation(job["task"]["processes"][0]["cmdline"].as_str()?)?;
-    let is_home_empty = job["build"].is_null() && job["data"][0].is_null();
+    let view = isolation::view(job)?;
+    let words = invocation(job.first_cmdline()?)?;
+    let is_home_empty = !job.runtime.has_build() && job.runtime.data.is_empty();
     let is_hidden = |it: &str| it.starts_with('/') && it != "/" && !view.shows(Path::new(it));
     let path = words
         .into_iter()
@@ -71,7 +71,7 @@ pub(super) fn hidden_path_warning(job: &Value, view: &Isolation) -> Option<Strin
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::warnings::tests::warns;
     use serde_json::json;
 
     #[test]
@@ -87,11 +87,9 @@ mod tests {
             ("curl example.com/wp-cron.php", false, false),
             ("grep -c /api/ log", false, false),
         ] {
-            let task = json!({"processes": [{"cmdline": command}]});
-            let job = json!({"cron_schedule": "0 3 * * *", "command": command, "task": task});
-            assert_eq!(upload_warning(&job).is_some(), lacks_upload, "{command}");
-            let hidden = hidden_path_warning(&job, &Isolation { paths: Vec::new() });
-            assert_eq!(hidden.is_some(), is_hidden, "{command}");
+            let job = json!({"cron_schedule": "0 3 * * *", "command": command});
+            assert_eq!(warns("cron-without-files", &job), lacks_upload, "{command}");
+            assert_eq!(warns("hidden-cron-path", &job), is_hidden, "{command}");
         }
     }
 }

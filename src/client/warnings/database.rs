@@ -1,9 +1,9 @@
 //! Warns if a database server has no persistent directory. Docker would give its image an anonymous volume.
 
-use super::convert::items;
-use super::image::runs_as_built;
+use super::Job;
+use crate::jobfile::split_image;
 use aurora_model::software::{self, DATABASE_PATH_OPTIONS, DatabaseImage, POSTGRES_HOME};
-use serde_json::Value;
+use aurora_thrift::api::{Container, Mode, Volume};
 use std::path::Path;
 
 /// Where an image stores its database.
@@ -22,15 +22,12 @@ impl Layout {
     }
 }
 
-/// Returns the warning for a rendered job whose short form is not expanded yet.
-pub(super) fn warning(job: &Value) -> Option<String> {
-    let is_server = job["service"] == true && !job["expose"].is_null();
-    let is_disposable =
-        job["data"].as_array().is_some_and(Vec::is_empty) || !job["disposable"].is_null();
-    if !is_server || is_disposable {
+pub(super) fn without_data(job: &Job<'_>) -> Option<String> {
+    let is_server = job.task.is_service && job.source.has_expose;
+    if !is_server || job.source.accepts_data_loss {
         return None;
     }
-    let (repository, tag) = super::image::split(job["image"].as_str().unwrap_or_default());
+    let (repository, tag) = split_image(job.source.image.as_deref().unwrap_or_default());
     let mut parts = repository.rsplit('/');
     let name = parts.next()?;
     let layout = match DatabaseImage::named(name) {
@@ -47,8 +44,8 @@ pub(super) fn warning(job: &Value) -> Option<String> {
     let mounts = mounts(job);
     let remedy = match layout {
         Some(Layout { directory, volume }) => {
-            let mut paths = mounts.iter().filter_map(|it| it.as_str());
-            if paths.any(|it| Path::new(&directory).starts_with(it)) {
+            let mut paths = mounts.iter().flatten();
+            if paths.any(|path| Path::new(&directory).starts_with(path)) {
                 return None;
             }
             format!("mount data at {volume}, as in data=Data('db', path='{volume}')")
@@ -65,23 +62,34 @@ pub(super) fn warning(job: &Value) -> Option<String> {
     ))
 }
 
-/// Returns the paths of the job's data and writable volumes.
-fn mounts(job: &Value) -> Vec<&Value> {
-    let mut mounts = Vec::from_iter(items(&job["data"]).map(|it| &it["path"]));
-    let volumes = items(&job["container"]["volumes"]).filter(|it| it["mode"] == "RW");
-    mounts.extend(volumes.map(|it| &it["container_path"]));
+fn volumes<'a>(job: &Job<'a>) -> &'a [Volume] {
+    match &job.task.container {
+        Some(Container::Mesos(mesos)) => &mesos.volumes,
+        Some(Container::Docker(_)) | None => &[],
+    }
+}
+
+/// Returns the mount point, if any, of each data directory and writable volume.
+fn mounts<'a>(job: &'a Job<'_>) -> Vec<Option<&'a str>> {
+    let mut mounts = Vec::from_iter(job.runtime.data.iter().map(|data| data.path.as_deref()));
+    for volume in volumes(job) {
+        if volume.mode == Some(Mode::Rw) {
+            mounts.push(volume.container_path.as_deref());
+        }
+    }
     mounts
 }
 
 /// Recognizes any other server by its port. Redis may write nothing that an inspection finds until it stops.
-fn port_warning(job: &Value) -> Option<String> {
-    let ports = items(&job["expose"]).flat_map(|it| [&it["target"], &it["port"]]);
-    let mut numbers = ports.filter_map(|port| u16::try_from(port.as_u64()?).ok());
+fn port_warning(job: &Job<'_>) -> Option<String> {
+    let ports = job.runtime.expose.iter();
+    let mut numbers =
+        ports.flat_map(|exposed| [exposed.target.unwrap_or(exposed.port), exposed.port]);
     let port = numbers.find(|number| software::is_database_port(*number))?;
-    if !mounts(job).is_empty() || !job["paths"][0].is_null() {
+    if !mounts(job).is_empty() || job.source.has_paths {
         return None;
     }
-    let remedy = if job["image"].is_null() {
+    let remedy = if job.source.image.is_none() {
         "add data='db', and make the server store its files in {{data[db]}}"
     } else {
         "add data=Data('db', path=...) with the database's directory"
@@ -93,9 +101,9 @@ fn port_warning(job: &Value) -> Option<String> {
 }
 
 /// Returns `None` if the job does not reveal the directory.
-fn postgres_layout(job: &Value, name: &str, tag: &str) -> Option<Layout> {
-    if let Some(given) = job["env"].get("PGDATA") {
-        let path = given.as_str()?;
+fn postgres_layout(job: &Job<'_>, name: &str, tag: &str) -> Option<Layout> {
+    if job.variables().contains(&"PGDATA") {
+        let path = job.runtime.env.get("PGDATA")?;
         // A `Data` without a path is mounted at its path on the host.
         let may_be_data = path.contains("{{") || path.starts_with("/var/lib/aurora/");
         return (path.starts_with('/') && !may_be_data).then(|| Layout::at(path));
@@ -120,11 +128,15 @@ fn postgres_layout(job: &Value, name: &str, tag: &str) -> Option<Layout> {
 }
 
 /// Whether the job's command or configuration files may override the image's directory.
-fn may_move_database(job: &Value) -> bool {
-    if !runs_as_built(job) || job["command"].is_string() || !job["entrypoint"].is_null() {
+fn may_move_database(job: &Job<'_>) -> bool {
+    let Some(process) = &job.runtime.image_process else {
+        return true;
+    };
+    // A string `command` sets the entrypoint too.
+    if process.entrypoint.is_some() {
         return true;
     }
-    for argument in items(&job["command"]).filter_map(Value::as_str) {
+    for argument in &process.command {
         let is_short_option = ["-D", "-f", "-h"].iter().any(|it| argument.starts_with(it));
         let is_script = argument.ends_with("sh");
         if is_short_option
@@ -135,24 +147,29 @@ fn may_move_database(job: &Value) -> bool {
         }
     }
     // MySQL and MariaDB read /etc/my.cnf and /etc/mysql without an option.
-    let is_option_file = |path: &Value| path.as_str().is_some_and(|it| it.starts_with("/etc/my"));
-    items(&job["files"]).any(|it| is_option_file(&it["to"]))
-        || items(&job["container"]["volumes"]).any(|it| is_option_file(&it["container_path"]))
+    let mut paths = job.destinations();
+    paths.extend(
+        volumes(job)
+            .iter()
+            .filter_map(|volume| volume.container_path.as_deref()),
+    );
+    paths.iter().any(|path| path.starts_with("/etc/my"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::warnings::tests::messages;
+    use serde_json::{Value, json};
 
     const OLD: &str = "/var/lib/postgresql/data";
 
     fn job(image: &str, path: &str) -> Value {
-        json!({"image": image, "service": true, "expose": [{"port": 1}], "data": [{"path": path}]})
+        json!({"image": image, "service": true, "expose": 1, "data": [{"name": "db", "path": path}]})
     }
 
     fn recommended(job: &Value) -> Option<String> {
-        let text = warning(job)?;
+        let text = messages("database-without-data", job).pop()?;
         let path = text.split("path=").nth(1).unwrap().split(')').next();
         Some(path.unwrap().replace('\'', ""))
     }
@@ -167,7 +184,7 @@ mod tests {
             ("postgres:17-alpine", OLD, None),
             ("postgres:17", POSTGRES_HOME, None),
             ("postgres:17", "/var/lib/postgres", Some(OLD)),
-            ("postgres@sha256:18", OLD, None),
+            (&format!("postgres@sha256:{}", "18".repeat(32)), OLD, None),
             ("postgres:bullseye", OLD, None),
             ("pgvector/pgvector:0.8.0-pg17", "/data", Some(OLD)),
             ("mysql:8", "/data", Some("/var/lib/mysql")),
@@ -182,7 +199,8 @@ mod tests {
     #[test]
     fn job_can_move_the_database() {
         let mysql = Some("/var/lib/mysql");
-        let volume = |mode| json!({"volumes": [{"container_path": mysql, "mode": mode}]});
+        let volume =
+            |mode| json!({"volumes": [{"container_path": mysql, "host_path": "/a", "mode": mode}]});
         for (image, field, value, wanted) in [
             ("postgres", "env", json!({"PGDATA": "/srv/pg"}), None),
             ("postgres", "env", json!({"PGDATA": "{{data[db]}}"}), None),
@@ -190,7 +208,12 @@ mod tests {
             ("mongo", "command", json!(["--dbpath", "/srv"]), None),
             ("mysql", "command", json!(["--datadir=/srv"]), None),
             ("mysql", "command", json!(["--skip-log-bin"]), mysql),
-            ("mysql", "files", json!([{"to": "/etc/my.cnf"}]), None),
+            (
+                "mysql",
+                "files",
+                json!([{"path": "a", "to": "/etc/my.cnf"}]),
+                None,
+            ),
             ("mysql", "container", volume("RW"), None),
             ("mysql", "container", volume("RO"), mysql),
             ("mysql", "data", json!([{"name": "db"}]), mysql),

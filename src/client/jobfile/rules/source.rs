@@ -1,0 +1,27 @@
+//! Records how a job was written, before its short form is expanded.
+
+use super::convert::{items, text};
+use super::edition::Edition;
+use crate::jobfile::Source;
+use serde_json::Value;
+
+/// Returns the facts that need only the rendered job.
+pub(super) fn read(job: &Value, edition: Edition) -> Source {
+    let has_empty_data = job["data"].as_array().is_some_and(Vec::is_empty);
+    let destinations = items(&job["files"]).filter_map(|upload| text(&upload["to"]));
+    Source {
+        warns_about_mistakes: edition.warns_about_mistakes,
+        image: text(&job["image"]),
+        has_string_command: job["command"].is_string(),
+        has_files: !job["files"].is_null() || !job["build"].is_null(),
+        has_paths: items(&job["paths"]).next().is_some(),
+        has_expose: !job["expose"].is_null(),
+        has_timeout: !job["timeout_secs"].is_null(),
+        has_tier: !job["tier"].is_null(),
+        accepts_data_loss: has_empty_data || !job["disposable"].is_null(),
+        upload_destinations: destinations.collect(),
+        has_unread_templates: items(&job["files"]).any(|upload| upload["render"] == true),
+        backups: super::backup::commands(job),
+        ..Source::default()
+    }
+}
