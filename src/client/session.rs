@@ -13,6 +13,7 @@ use super::key::{Binding, ClusterJob};
 use super::temporary::TemporaryTask;
 use super::transport::scheduler;
 use super::transport::scheduler::{COMMAND_FAILURE, Retry, Scheduler, Transport};
+use crate::warnings;
 use aurora_base::rng::Rng;
 use aurora_base::secret::hide;
 use aurora_model::JobKey;
@@ -339,7 +340,14 @@ impl<'w, 'a> Session<'w, 'a> {
         source: &JobSource<'_>,
     ) -> Outcome<LoadedJob> {
         let mut job = self.read_unpacked_job(key, source)?;
+        let printed = warnings::on_load(&job, None);
         files::pack(self, source.file, &mut job)?;
+        // Only packing reads the templates, which decide whether a port is used.
+        for warning in warnings::on_load(&job, None) {
+            if !printed.contains(&warning) {
+                self.ctx.warn(&warning);
+            }
+        }
         Ok(job)
     }
 
@@ -351,7 +359,7 @@ impl<'w, 'a> Session<'w, 'a> {
         let request = self.load_request(source, Some(key));
         let mut file = self.read_file(&request)?;
         let response = self.load_unpacked(&mut file, request.select.as_ref(), &request.user)?;
-        for warning in &response.warnings {
+        for warning in &response.warnings() {
             self.ctx.print_error_block(warning);
         }
         let job = response.jobs.into_iter().next().ok_or_else(|| {

@@ -29,7 +29,7 @@ fn finish(line: Line) -> Result<Value, LoadError> {
     }
     let loaded = file.load(request.select.as_ref(), &request.user)?;
     let jobs: Vec<_> = loaded.jobs.iter().map(describe).collect();
-    Ok(json!({ "jobs": jobs, "warnings": loaded.warnings }))
+    Ok(json!({ "jobs": jobs, "warnings": loaded.warnings() }))
 }
 
 /// Describes a job in the format of the golden files, which is close to the API's plain JSON.

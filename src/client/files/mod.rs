@@ -24,7 +24,6 @@ use crate::session::{Session, configuration_error};
 use crate::task::wire_runtime;
 use crate::transport::scheduler::Upload;
 use crate::tty::progress_bar;
-use crate::warnings;
 use archive::Usage;
 use aurora_archive::Listing;
 use aurora_base::{format, terminal};
@@ -61,7 +60,6 @@ pub(crate) fn pack(
     let base = job_file.parent().filter(|it| !it.as_os_str().is_empty());
     let (base, outputs) = (base.unwrap_or(Path::new(".")), build_outputs(job));
     let key = job.key.clone();
-    let printed = warnings::on_load(job);
     let has_steps = wire_runtime(&job.config).is_some_and(|it| it.build_steps.is_some());
     let has_parts = job.job["clean_workdir"] == true;
     let is_clean = job.job["clean_upload"] == true;
@@ -121,11 +119,6 @@ pub(crate) fn pack(
         }
     }
     job.source.has_unread_templates = false;
-    for warning in warnings::on_load(job) {
-        if !printed.contains(&warning) {
-            session.ctx.warn(&warning);
-        }
-    }
     Ok(())
 }
 

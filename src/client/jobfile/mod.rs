@@ -81,8 +81,19 @@ pub struct LoadRequest {
 pub struct LoadResponse {
     /// Jobs in file order; exactly one if the request selects a job.
     pub jobs: Vec<LoadedJob>,
-    /// Messages for stderr.
-    pub warnings: Vec<String>,
+    /// Messages for stderr about the text of the file.
+    pub(crate) file_warnings: Vec<String>,
+}
+
+impl LoadResponse {
+    /// Returns all messages for stderr, for a command that has no deployed job to compare with.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut all = self.file_warnings.clone();
+        for job in &self.jobs {
+            all.extend(crate::warnings::on_load(job, None));
+        }
+        all
+    }
 }
 
 /// An error in `update_config`, which only fails the commands that use it.

@@ -1,4 +1,4 @@
-//! Reports files whose permissions may not suit the user of an image.
+//! Reports shared data whose permissions may not suit the user of an image.
 
 use super::current::current_job;
 use super::data::directories_of;
@@ -9,10 +9,7 @@ use crate::session::Session;
 use crate::task::wire_runtime;
 use aurora_thrift::api::JobConfiguration;
 
-const OPEN_SECRETS: &str = "if the image starts as root, all its users can read the secret files. If a program \
-                            rejects that, as ssh does, run chmod 600 on the file first";
-
-/// Adds the warnings and notes to a plan.
+/// Adds the warnings to a plan.
 pub(crate) fn plan(session: &mut Session<'_, '_>, steps: &mut [Step]) {
     for at in 0..steps.len() {
         let warnings = directories_of(&steps[at].job.config).filter_map(|it| {
@@ -25,11 +22,7 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, steps: &mut [Step]) {
             )
         });
         let warnings = Vec::from_iter(warnings);
-        let step = &mut steps[at];
-        step.warnings.extend(warnings);
-        if step.action.is_change() && may_open_secrets(step) {
-            step.hints.push(OPEN_SECRETS.to_owned());
-        }
+        steps[at].warnings.extend(warnings);
     }
 }
 
@@ -38,11 +31,6 @@ fn user_of(job: &JobConfiguration) -> Option<&str> {
     let runtime = wire_runtime(job)?;
     let user = runtime.image_process.as_ref()?.user.as_deref();
     user.unwrap_or_default().split(':').next()
-}
-
-fn may_open_secrets(step: &Step) -> bool {
-    matches!(user_of(&step.job.config), Some("" | "0" | "root"))
-        && !step.runtime.secret_files.is_empty()
 }
 
 /// Warns unless the job is known to have access to the directory `name` of `owner`, or neither of them changes.

@@ -53,7 +53,7 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome<Load
             continue;
         }
         let loaded = session.load_from(&mut file, select, &request.user)?;
-        for warning in loaded.warnings {
+        for warning in loaded.file_warnings {
             if warned.insert(warning.clone()) {
                 session.ctx.print_error_block(&warning);
             }

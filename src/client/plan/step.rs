@@ -214,7 +214,7 @@ impl Step {
             self.job.config.clone(),
             deployment,
         )?;
-        let mut step = Self {
+        let step = Self {
             completed: runtime(&wanted),
             is_rerun: self.is_rerun,
             deploy_id: self.deploy_id.clone(),
@@ -222,7 +222,6 @@ impl Step {
             application_name: self.application_name.clone(),
             ..Self::new(self.key.clone(), self.job.clone())
         };
-        step.add_job_warnings(&wanted);
         let mut update = active(session, &step.key)?;
         loop {
             let mut planned = step.clone();
@@ -265,6 +264,7 @@ impl Step {
         if let Some(versions) = self.versions.clone().filter(|it| it.is_stopped) {
             self.note_stopped(&versions, wanted);
         }
+        self.add_job_warnings(wanted);
         // During a rollback the scheduler would reject the dry run, as it would any update.
         if self.action.is_change() && self.rollback.is_none() {
             self.dry_run(session, is_shown)?;
@@ -277,9 +277,23 @@ impl Step {
         super::overlap::annotate(session, self)
     }
 
+    /// Returns the job's current version, unless the step creates the job.
+    pub(crate) fn deployed(&self) -> Option<&JobConfiguration> {
+        let is_created = match self.action {
+            Action::Create => true,
+            // A removed job keeps its versions, but not its application.
+            Action::Run | Action::Schedule => self.recorded_application().is_none(),
+            _ => false,
+        };
+        if is_created {
+            return None;
+        }
+        current_version(self.versions.as_ref()?)
+    }
+
     /// Adds the lines of the table of warnings. `wanted` is the task as the scheduler has completed it.
     pub(super) fn add_job_warnings(&mut self, wanted: &TaskConfig) {
-        let lines = warnings::in_plan(&warnings::Job::completed(&self.job, wanted));
+        let lines = warnings::in_plan(&self.job, wanted, self.deployed());
         self.warnings.extend(lines.warnings);
         self.hints.extend(lines.notes);
     }

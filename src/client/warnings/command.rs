@@ -69,6 +69,12 @@ pub(super) fn literal_variables(job: &Job<'_>) -> Vec<String> {
     messages
 }
 
+/// Whether a variable that gets a warning in the `new` job has another value in the `old` one.
+pub(super) fn literal_variables_differ(old: &Job<'_>, new: &Job<'_>) -> bool {
+    let mut variables = new.runtime.env.iter();
+    variables.any(|(name, value)| has_variable(value) && old.runtime.env.get(name) != Some(value))
+}
+
 pub(super) fn list_without_shell(job: &Job<'_>) -> Option<String> {
     let process = job.runtime.image_process.as_ref()?;
     let arguments = &process.command;

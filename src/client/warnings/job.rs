@@ -9,13 +9,13 @@ use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 
 /// A job in the long form.
-pub(crate) struct Job<'a> {
-    pub(super) config: &'a JobConfiguration,
+pub(super) struct Job<'a> {
+    pub config: &'a JobConfiguration,
     /// The task of `config`, or that task as the scheduler has completed it.
-    pub(super) task: &'a TaskConfig,
-    pub(super) runtime: RuntimeConfig,
-    pub(super) fields: ExecutorFields,
-    pub(super) source: &'a Source,
+    pub task: &'a TaskConfig,
+    pub runtime: RuntimeConfig,
+    pub fields: ExecutorFields,
+    pub source: &'a Source,
 }
 
 /// The fields that a configuration has only in the executor's data.
@@ -62,7 +62,7 @@ impl<'a> Job<'a> {
     }
 
     /// `task` is the job's task as the scheduler has completed it.
-    pub(crate) fn completed(job: &'a LoadedJob, task: &'a TaskConfig) -> Self {
+    pub(super) fn completed(job: &'a LoadedJob, task: &'a TaskConfig) -> Self {
         Self {
             config: &job.config,
             task,
@@ -70,6 +70,19 @@ impl<'a> Job<'a> {
             fields: ExecutorFields::deserialize(&job.job).unwrap_or_default(),
             source: &job.source,
         }
+    }
+
+    /// The scheduler does not store how a job was written, so the deployed job gets the `source` of the new one.
+    pub(super) fn deployed(config: &'a JobConfiguration, source: &'a Source) -> Option<Self> {
+        let task = config.task_config.as_ref()?;
+        let fields = executor_data(task).and_then(|data| serde_json::from_str(data).ok());
+        Some(Self {
+            config,
+            task,
+            runtime: runtime(task),
+            fields: fields.unwrap_or_default(),
+            source,
+        })
     }
 
     pub(super) fn is_cron(&self) -> bool {
@@ -123,4 +136,43 @@ impl<'a> Job<'a> {
         }
         paths
     }
+}
+
+pub(super) fn executor_data(task: &TaskConfig) -> Option<&str> {
+    task.executor_config.as_ref()?.data.as_deref()
+}
+
+pub(super) fn commands_differ(old: &Job<'_>, new: &Job<'_>) -> bool {
+    let commands = |job: &Job<'_>| {
+        let mut commands = Vec::new();
+        for process in &job.fields.task.processes {
+            commands.push(process.cmdline.clone());
+        }
+        if let Some(process) = &job.runtime.image_process {
+            commands.extend(process.entrypoint.iter().flatten().cloned());
+            commands.extend(process.command.iter().cloned());
+        }
+        commands
+    };
+    commands(old) != commands(new)
+}
+
+/// Whether a command, a template or a variable that could pass a port to the task has changed.
+pub(super) fn port_uses_differ(old: &Job<'_>, new: &Job<'_>) -> bool {
+    let variables = |job: &Job<'_>| {
+        let mut env = job.runtime.env.clone();
+        env.retain(|_, value| value.contains("thermos.ports["));
+        env
+    };
+    let templates = |job: &Job<'_>| {
+        let rendered = job.runtime.files.iter().filter(|bundle| bundle.is_rendered);
+        Vec::from_iter(rendered.map(|bundle| bundle.digest.clone()))
+    };
+    commands_differ(old, new)
+        || variables(old) != variables(new)
+        || templates(old) != templates(new)
+}
+
+pub(super) fn notify_url_differs(old: &Job<'_>, new: &Job<'_>) -> bool {
+    old.task.notify != new.task.notify
 }

@@ -12,7 +12,9 @@ mod file_server;
 mod isolation;
 mod job;
 mod network;
+mod permissions;
 mod ports;
+mod shutdown;
 mod table;
 
 #[cfg(test)]
@@ -20,9 +22,9 @@ mod tests;
 
 pub use table::TABLE;
 
-pub(crate) use job::Job;
-
 use crate::jobfile::LoadedJob;
+use aurora_thrift::api::{JobConfiguration, TaskConfig};
+use job::Job;
 
 /// One kind of warning.
 pub struct Warning {
@@ -30,6 +32,7 @@ pub struct Warning {
     /// What causes it, for the manual. The message itself has the job's values and the remedy.
     pub text: &'static str,
     output: Output,
+    repeat: Repeat,
     check: Check,
 }
 
@@ -48,6 +51,17 @@ enum Output {
     PlanNote,
 }
 
+/// Whether a deploy prints a message that the deployed job has too.
+#[derive(Clone, Copy)]
+enum Repeat {
+    /// For warnings about losing data.
+    Always,
+    /// Never. The message has the value of the field, or any value causes it.
+    Once,
+    /// If the field differs between the two jobs, although the message does not.
+    OnChange(fn(&Job<'_>, &Job<'_>) -> bool),
+}
+
 /// A function that returns the messages for a job.
 #[derive(Clone, Copy)]
 enum Check {
@@ -62,13 +76,32 @@ impl Warning {
             Check::Many(check) => check(job),
         }
     }
+
+    /// Returns the messages for `job`, without those that an earlier deploy has printed.
+    fn new_messages(&self, job: &Job<'_>, deployed: Option<&Job<'_>>) -> Vec<String> {
+        let mut messages = self.messages(job);
+        let Some(deployed) = deployed else {
+            return messages;
+        };
+        let is_repeated = match self.repeat {
+            Repeat::Always => true,
+            Repeat::Once => false,
+            Repeat::OnChange(differs) => differs(deployed, job),
+        };
+        if !is_repeated {
+            let known = self.messages(deployed);
+            messages.retain(|message| !known.contains(message));
+        }
+        messages
+    }
 }
 
-/// Returns the lines that a command prints when it loads a job.
-pub(crate) fn on_load(loaded: &LoadedJob) -> Vec<String> {
+/// Returns the lines for stderr about a loaded job. Without a `deployed` job to compare with, it returns all of them.
+pub(crate) fn on_load(loaded: &LoadedJob, deployed: Option<&JobConfiguration>) -> Vec<String> {
     let Some(job) = Job::loaded(loaded) else {
         return Vec::new();
     };
+    let deployed = deployed.and_then(|config| Job::deployed(config, &loaded.source));
     let key = &loaded.key;
     let mut lines = Vec::new();
     for warning in TABLE {
@@ -78,7 +111,7 @@ pub(crate) fn on_load(loaded: &LoadedJob) -> Vec<String> {
             Output::Plain => String::new(),
             Output::PlanWarning | Output::PlanNote => continue,
         };
-        for message in warning.messages(&job) {
+        for message in warning.new_messages(&job, deployed.as_ref()) {
             lines.push(format!("{prefix}{message}"));
         }
     }
@@ -92,7 +125,14 @@ pub(crate) struct PlanLines {
     pub notes: Vec<String>,
 }
 
-pub(crate) fn in_plan(job: &Job<'_>) -> PlanLines {
+/// `completed` is the job's task as the scheduler has completed it.
+pub(crate) fn in_plan(
+    loaded: &LoadedJob,
+    completed: &TaskConfig,
+    deployed: Option<&JobConfiguration>,
+) -> PlanLines {
+    let job = Job::completed(loaded, completed);
+    let deployed = deployed.and_then(|config| Job::deployed(config, &loaded.source));
     let mut lines = PlanLines::default();
     for warning in TABLE {
         let list = match warning.output {
@@ -100,7 +140,7 @@ pub(crate) fn in_plan(job: &Job<'_>) -> PlanLines {
             Output::PlanNote => &mut lines.notes,
             Output::Sentence | Output::AfterKey | Output::Plain => continue,
         };
-        list.extend(warning.messages(job));
+        list.extend(warning.new_messages(&job, deployed.as_ref()));
     }
     lines
 }

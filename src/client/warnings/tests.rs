@@ -48,8 +48,8 @@ fn names_are_unique() {
 #[test]
 fn templates_of_older_files_get_no_warning() {
     let template = json!({"command": "a", "env": {"FORMAT": "${LEVEL}"}});
-    assert!(on_load(&load_edition(1, &template)).is_empty());
-    assert_eq!(on_load(&load_edition(2, &template)).len(), 1);
+    assert!(on_load(&load_edition(1, &template), None).is_empty());
+    assert_eq!(on_load(&load_edition(2, &template), None).len(), 1);
 }
 
 #[test]
@@ -65,9 +65,77 @@ fn template_can_use_an_exposed_port() {
     let mut job = load(
         &json!({"image": "i", "service": true, "files": files, "expose": [{"name": "a", "port": 80}]}),
     );
-    assert!(on_load(&job).is_empty());
+    assert!(on_load(&job, None).is_empty());
     job.source.has_unread_templates = false;
-    assert_eq!(on_load(&job).len(), 1);
+    assert_eq!(on_load(&job, None).len(), 1);
     jobfile::templates::scan(&mut job, "f", b"{{thermos.ports[a]}}").unwrap();
-    assert!(on_load(&job).is_empty());
+    assert!(on_load(&job, None).is_empty());
+}
+
+/// Returns all lines that a deploy of the job `new` prints while `old` is deployed.
+fn redeploy(old: &Value, new: &Value) -> Vec<String> {
+    let deployed = load(old).config;
+    let job = load(new);
+    let plan = in_plan(
+        &job,
+        job.config.task_config.as_ref().unwrap(),
+        Some(&deployed),
+    );
+    [on_load(&job, Some(&deployed)), plan.warnings, plan.notes].concat()
+}
+
+fn with(job: &Value, field: &str, value: &Value) -> Value {
+    let mut job = job.clone();
+    job[field] = value.clone();
+    job
+}
+
+#[test]
+fn warning_appears_only_when_its_field_changes() {
+    let job = json!({"service": true, "command": "a"});
+    let ntfy = |path: &str| json!({"url": format!("https://ntfy.sh/{path}")});
+    for (field, first, second) in [
+        ("command", json!("a $PORT"), json!("b $PORT")),
+        ("env", json!({"A": "$B"}), json!({"A": "$C"})),
+        ("paths", json!("/home/a"), json!("/home/b")),
+        ("notify", ntfy("a"), ntfy("b")),
+        ("stop_timeout_secs", json!(900), json!(901)),
+    ] {
+        let warned = with(&job, field, &first);
+        assert_eq!(redeploy(&job, &warned).len(), 1, "{warned}");
+        assert_eq!(redeploy(&warned, &warned), [""; 0]);
+        assert_eq!(
+            redeploy(&warned, &with(&warned, "ram", &json!("1GB"))),
+            [""; 0]
+        );
+        assert_eq!(
+            redeploy(&warned, &with(&job, field, &second)).len(),
+            1,
+            "{warned}"
+        );
+    }
+}
+
+#[test]
+fn removing_a_field_can_cause_a_warning() {
+    let server = json!({"command": "a", "expose": 80});
+    let cron = json!({"command": "./a", "cron_schedule": "0 3 * * *"});
+    let unused = json!({"service": true, "command": "a", "expose": 80, "env": {"PORT": "1"}});
+    for (job, field, value) in [
+        (&server, "timeout_secs", json!(9)),
+        (&cron, "build", json!("make")),
+        (&unused, "env", json!({})),
+    ] {
+        assert_eq!(redeploy(&with(job, field, &value), job).len(), 1, "{job}");
+        assert_eq!(redeploy(job, job), [""; 0]);
+    }
+}
+
+#[test]
+fn warning_about_losing_data_always_appears() {
+    let database = json!({"service": true, "command": "a", "expose": 5432});
+    let single_file = json!({"command": "a", "data": {"name": "d", "path": "d.json"}});
+    for job in [database, single_file] {
+        assert_eq!(redeploy(&job, &job).len(), 1, "{job}");
+    }
 }

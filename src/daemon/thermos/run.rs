@@ -64,7 +64,7 @@ fn select_job(
     // Errors in other jobs are irrelevant.
     let select = keys.iter().find(has_name);
     let loaded = file.load(select, user).map_err(text)?;
-    for warning in loaded.warnings {
+    for warning in loaded.warnings() {
         log_line(err, " WARN", &warning);
     }
     let is_selected = |job: &LoadedJob| {

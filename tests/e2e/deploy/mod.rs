@@ -24,3 +24,4 @@ pub(crate) mod undo;
 pub(crate) mod update_settings;
 pub(crate) mod updates;
 pub(crate) mod verbs;
+pub(crate) mod warnings;

@@ -23,6 +23,7 @@ use crate::transport::scheduler::Retry;
 use crate::tty::InterruptNotice;
 use crate::wait::rollout::service::{self, Reached};
 use crate::wait::rollout::{batch, job_build, restarts};
+use crate::warnings;
 use apply::Rollout;
 use aurora_base::rng::Rng;
 use aurora_thrift::service::{Request, ScheduleCronJob};
@@ -213,6 +214,7 @@ fn plan_all(
         step.siblings = key.sibling_names(&keys);
         step.application_name = Some(file.application.name.clone());
         let planned = step.plan(session, (!args.dry_run).then_some(timeout), true);
+        print_job_warnings(session, planned.as_ref().unwrap_or(&step));
         let planned = planned.and_then(|step| uploads::check(session, step));
         // The scheduler judges each job alone, but an earlier step may free the room that this one needs.
         match planned.and_then(|step| fit::check(step, &steps)) {
@@ -276,6 +278,13 @@ fn plan_all(
         }
     }
     Ok((steps, leftovers.unwrap_or_default()))
+}
+
+/// A step whose plan has failed has no deployed job, so it gets all warnings. One of them may explain the failure.
+fn print_job_warnings(session: &mut Session<'_, '_>, step: &Step) {
+    for warning in warnings::on_load(&step.job, step.deployed()) {
+        session.ctx.print_error_block(&warning);
+    }
 }
 
 /// Lists each distinct problem once. A rejection by the scheduler names all jobs that it applies to.

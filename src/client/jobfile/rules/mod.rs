@@ -236,12 +236,11 @@ impl JobFile {
         }
         let mut response = LoadResponse {
             jobs: Vec::new(),
-            warnings: self.warnings.clone(),
+            file_warnings: self.warnings.clone(),
         };
         for job in self.chosen(select)? {
-            let mut loaded = self.convert(job, user, &mut response.warnings)?;
+            let mut loaded = self.convert(job, user, &mut response.file_warnings)?;
             backup::place_dump(&mut loaded, self.siblings(job));
-            response.warnings.extend(crate::warnings::on_load(&loaded));
             response.jobs.push(loaded);
         }
         Ok(response)

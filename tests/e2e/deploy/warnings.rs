@@ -1,0 +1,60 @@
+//! When a deploy prints the warnings about a job.
+
+use super::plans::{assert_has, deploy, key, run, started};
+use aurora_harness::world::role;
+
+const PERSONAL: &str = "can act as its user";
+const LOST: &str = "is the single file";
+
+#[test]
+fn warning_appears_when_the_job_is_created_or_its_field_changes() {
+    let world = started("warnings-once");
+    let job = |more: &str| {
+        format!(
+            "job('report', 'true', cron_schedule='0 3 1 1 *', task_links={{'a': 'b'}}, isolate=True, {more})"
+        )
+    };
+    let ignored = "`task_links` has no effect";
+    let first = job("paths='/home/a', data=Data('d', 'd.json')");
+    assert_has(&deploy(&world, &first, &[], 0), &[ignored, PERSONAL, LOST]);
+
+    let unrelated = job("paths='/home/a', data=Data('d', 'd.json'), timeout_secs=9");
+    for jobs in [&first, &unrelated] {
+        let output = deploy(&world, jobs, &[], 0);
+        assert!(
+            !output.contains(ignored) && !output.contains(PERSONAL),
+            "{output}"
+        );
+        assert_has(&output, &[LOST]);
+    }
+
+    let changed = job("paths='/home/b'");
+    let output = deploy(&world, &changed, &[], 0);
+    assert!(
+        output.contains(PERSONAL) && !output.contains(ignored),
+        "{output}"
+    );
+
+    // This command has no deployed job to compare with.
+    let file = world.path("app.aurora");
+    let inspect = format!(
+        "job inspect --bind who={} {} {}",
+        role(),
+        key("report"),
+        file.display()
+    );
+    assert_has(&run(&world, &inspect, 0), &[ignored, PERSONAL]);
+
+    run(&world, &format!("job remove {}", key("report")), 0);
+    assert_has(
+        &deploy(&world, &changed, &["--dry-run"], 0),
+        &[ignored, PERSONAL],
+    );
+}
+
+#[test]
+fn rejected_job_gets_its_warnings() {
+    let world = started("warnings-rejected");
+    let output = deploy(&world, "service('web', env={'A=1': 'B=2'})", &[], 10);
+    assert_has(&output, &["has '=' in a variable's name"]);
+}
