@@ -1,7 +1,7 @@
 //! What a job's network leaves open or makes unreachable.
 
 use super::Job;
-use aurora_model::DockerParameter;
+use aurora_model::{DockerParameter, software};
 use aurora_thrift::api::{Container, Resource};
 
 /// Returns the last value of a Docker parameter.
@@ -108,4 +108,26 @@ pub(super) fn closed_announced_port(job: &Job<'_>) -> Option<String> {
     closed
         .any(|exposed| exposed.name == *announced)
         .then(|| message.to_owned())
+}
+
+/// Websites expect unknown clients, but other servers often trust those that can connect.
+pub(super) fn open_ports(job: &Job<'_>) -> Vec<String> {
+    let mut messages = Vec::new();
+    for exposed in &job.runtime.expose {
+        let port = exposed.port;
+        let is_declared_other = job.source.non_http_ports.contains(&port) && !exposed.speaks_http();
+        if software::may_speak_http(exposed) && !is_declared_other {
+            continue;
+        }
+        let clients = if exposed.is_public {
+            "every local user and task, and every machine that reaches a host,"
+        } else {
+            "every local user and task"
+        };
+        messages.push(format!(
+            "{clients} can connect to port {port}, so the server must authenticate its clients, even those from \
+             localhost"
+        ));
+    }
+    messages
 }

@@ -254,4 +254,11 @@ pub const TABLE: &[Warning] = &[
         repeat: Repeat::Once,
         check: Check::One(permissions::readable_secret_files),
     },
+    Warning {
+        name: "open-port",
+        text: "an exposed port is not known to speak HTTP, and every local user and task can connect",
+        output: Output::PlanNote,
+        repeat: Repeat::Once,
+        check: Check::Many(network::open_ports),
+    },
 ];

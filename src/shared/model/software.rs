@@ -60,6 +60,13 @@ pub fn is_restored_as_database(runtime: &RuntimeConfig) -> bool {
     runtime.own_data().next().is_some() && runtime.site().is_none()
 }
 
+/// Whether a port is declared as HTTP, or has the name or the number of a web server's port.
+pub fn may_speak_http(port: &ExposedPort) -> bool {
+    let number = port.target.unwrap_or(port.port);
+    let is_named = ["http", "https"].contains(&port.name.as_str()) && !is_database_port(number);
+    port.speaks_http() || is_named || [80, 443].contains(&number)
+}
+
 fn is_website(port: &ExposedPort) -> bool {
     // An image's port is not known to speak HTTP. Without a target, `http` is also the default name of any other port.
     let is_named = port.target.is_some() && port.name == "http";

@@ -1,7 +1,7 @@
 //! When a deploy prints the warnings about a job.
 
 use super::plans::{assert_has, deploy, key, run, started};
-use aurora_harness::world::role;
+use aurora_harness::world::{free_port, role};
 
 const PERSONAL: &str = "can act as its user";
 const LOST: &str = "is the single file";
@@ -57,4 +57,32 @@ fn rejected_job_gets_its_warnings() {
     let world = started("warnings-rejected");
     let output = deploy(&world, "service('web', env={'A=1': 'B=2'})", &[], 10);
     assert_has(&output, &["has '=' in a variable's name"]);
+}
+
+#[test]
+fn port_that_is_not_http_is_noted_once() {
+    let world = started("warnings-port");
+    let port = free_port();
+    let job = |expose: &str, more: &str| {
+        let server = "exec python3 -m http.server {{thermos.ports[db]}}";
+        format!("service('db', '{server}', expose=Expose('db', {port}, {expose}), {more})")
+    };
+    let note = format!("can connect to port {port}");
+    assert!(!deploy(&world, &job("http=True", ""), &["--dry-run"], 0).contains(&note));
+    let output = deploy(&world, &job("", ""), &[], 0);
+    assert_has(
+        &output,
+        &[&format!("Note: every local user and task {note}")],
+    );
+    assert_eq!(output.matches(&note).count(), 1, "{output}");
+
+    for more in ["", "env={'A': 'b'}"] {
+        let output = deploy(&world, &job("", more), &["--dry-run", "--json"], 0);
+        assert!(!output.contains(&note), "{output}");
+    }
+    let public = deploy(&world, &job("public=True", ""), &["--dry-run"], 0);
+    assert_has(
+        &public,
+        &[&format!("every machine that reaches a host, {note}")],
+    );
 }
