@@ -25,6 +25,7 @@ const REFERENCE: &[&str] = &[
     "job-fields.md",
     "limits.md",
     "metrics-reference.md",
+    "warnings.md",
 ];
 const COLUMNS_MAX: usize = 120;
 const REGENERATE: &str = "packaging/generate --manual target/debug/aurora";
@@ -438,6 +439,35 @@ fn generated_pages_are_up_to_date() {
             "{page} is out of date. To regenerate the reference pages, run:\n{REGENERATE}"
         );
     }
+}
+
+#[test]
+fn list_of_warnings_is_up_to_date() {
+    const HEADER: &str = "| name | cause | appears |\n|---|---|---|\n";
+    const PAGE: &str = "packaging/manual/warnings.md";
+    let page = read(PAGE);
+    let (introduction, _) = page.split_once(HEADER).unwrap();
+    let mut warnings = Vec::from_iter(aurora_client::warnings::TABLE);
+    warnings.sort_by_key(|warning| warning.name);
+    let mut generated = format!("{introduction}{HEADER}");
+    for warning in warnings {
+        let appears = if warning.is_about_losing_data() {
+            "always"
+        } else if warning.needs_plan() {
+            "once, in the plan"
+        } else {
+            "once"
+        };
+        generated += &format!("| `{}` | {} | {appears} |\n", warning.name, warning.text);
+    }
+    if std::env::var_os("AURORA_WRITE_GOLDEN").is_some() {
+        fs::write(Path::new(ROOT).join(PAGE), &generated).unwrap();
+        return;
+    }
+    assert!(
+        generated == page,
+        "{PAGE} is out of date. To regenerate it, run:\nAURORA_WRITE_GOLDEN=1 cargo test --test cli list_of_warnings"
+    );
 }
 
 #[test]

@@ -70,6 +70,15 @@ enum Check {
 }
 
 impl Warning {
+    pub fn is_about_losing_data(&self) -> bool {
+        matches!(self.repeat, Repeat::Always)
+    }
+
+    /// Whether only a plan has it, because it needs the scheduler.
+    pub fn needs_plan(&self) -> bool {
+        matches!(self.output, Output::PlanWarning | Output::PlanNote)
+    }
+
     fn messages(&self, job: &Job<'_>) -> Vec<String> {
         match self.check {
             Check::One(check) => Vec::from_iter(check(job)),
