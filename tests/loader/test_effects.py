@@ -85,7 +85,7 @@ def changed(job, path, value):
 
 def known_to_the_executor():
     """The JSON keys that the executor reads: the fields of JobData, and the names in quotes in its source."""
-    with open(os.path.join(ROOT, "src", "model", "job_data", "mod.rs"), encoding="utf-8") as stream:
+    with open(os.path.join(ROOT, "src", "shared", "model", "job_data", "mod.rs"), encoding="utf-8") as stream:
         declarations = stream.read().split("#[cfg(test)]")[0]
     names = set(re.findall(r"^ +(\w+): ", declarations, re.M) + re.findall(r'"(\w+)"', declarations))
     for file in glob.glob(os.path.join(ROOT, "src", "executor", "*.rs")):
