@@ -35,10 +35,9 @@ import upgrade_cluster
 import upgrade_data
 import upgrade_web
 import workloads
+import zookeeper
 from cluster import Cluster
 from hosts import Network, shell
-
-import zookeeper
 
 INSTALL = [setup.boot_three_hosts, setup.install_ensemble]
 OPERATE = [
