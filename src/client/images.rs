@@ -48,14 +48,14 @@ pub(crate) fn registry_options(cluster: &Cluster) -> Result<RegistryOptions, Str
 }
 
 /// Why a tag has no digest.
-pub(crate) struct Unresolved {
+pub(crate) struct ResolveError {
     /// The cause and a remedy.
     pub message: String,
     /// Whether the registry has answered that the tag does not exist.
     pub is_missing: bool,
 }
 
-impl From<String> for Unresolved {
+impl From<String> for ResolveError {
     fn from(message: String) -> Self {
         Self {
             message,
@@ -74,7 +74,7 @@ pub(crate) fn digest(
     cluster: &str,
     image: &Reference,
     mut options: RegistryOptions,
-) -> Result<String, Unresolved> {
+) -> Result<String, ResolveError> {
     let settings = call_quietly::<ListSettingsResult>(
         session,
         cluster,
@@ -95,7 +95,7 @@ pub(crate) fn digest(
     }
     let error = match Registry::new(image, &options, &credentials).digest() {
         Ok(digest) => return Ok(digest),
-        Err(error) => Unresolved {
+        Err(error) => ResolveError {
             message: explain(&error, &options),
             is_missing: error.is_missing(),
         },
@@ -109,7 +109,7 @@ pub(crate) fn digest(
     let request = Request::ResolveImage(Box::new(args));
     match call_quietly::<ResolveImageResult>(session, cluster, &request) {
         Ok(result) => result.digest.ok_or(error),
-        Err(message) => Err(Unresolved { message, ..error }),
+        Err(message) => Err(ResolveError { message, ..error }),
     }
 }
 

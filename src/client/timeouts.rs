@@ -82,7 +82,7 @@ pub(crate) const UNPLACEABLE_GRACE_OLD: Duration = Duration::from_secs(30);
 /// Short, because the other jobs of an application go back only once a failure is noticed.
 pub(crate) const WATCH_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the end of a deploy waits for a service that has stopped being ready.
-pub(crate) const READY_AGAIN: Duration = Duration::from_secs(60);
+pub(crate) const READINESS_RECOVERY: Duration = Duration::from_secs(60);
 /// Polling interval for updates.
 pub(crate) const UPDATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -154,7 +154,7 @@ pub(crate) const ADMIN_DRAIN_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout and polling interval of `data remove` while it waits for the hosts.
 pub(crate) const DATA_REMOVE: Duration = Duration::from_secs(60);
 /// Time for a host to report the directories that a restore has set aside.
-pub(crate) const DATA_SURVEY: Duration = Duration::from_secs(3);
+pub(crate) const REPLACED_DATA_REPORT: Duration = Duration::from_secs(3);
 pub(crate) const DATA_POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) const BACKUP_POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) const RESTORE_AGENT: Duration = Duration::from_secs(30);

@@ -71,10 +71,10 @@ pub(super) fn start_round(
     jobs: &[ClusterJob],
     has_rounds: bool,
 ) -> Outcome<()> {
-    let is_together = |a: &ClusterJob, b: &ClusterJob| {
+    let is_same_round = |a: &ClusterJob, b: &ClusterJob| {
         has_rounds && a.job.sibling(b.job.name()).as_ref() == Some(&b.job)
     };
-    for round in jobs.chunk_by(is_together) {
+    for round in jobs.chunk_by(is_same_round) {
         let names = round.iter().map(|it| it.job.name().to_owned());
         let request = Request::StartCronJob(Box::new(StartCronJob {
             job: Some(convert::job_key(&round[0].job)),

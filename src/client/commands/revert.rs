@@ -1,6 +1,6 @@
 //! `aurora revert`: redeploys an earlier version of one job, or undoes the last deploy of a file.
 
-use super::deploy::undo::{self, Undone};
+use super::deploy::undo::{self, UndoDecisions};
 use super::remove::jobs_of_file;
 use super::versions::{finish, resolve, submit};
 use crate::args::{JobRevert, default_file};
@@ -42,7 +42,7 @@ fn revert_job(session: &mut Session<'_, '_>, name: &str, args: &JobRevert) -> Ou
         .parse()
         .map_err(|it: KeyError| CommandError::usage(it.to_string()))?;
     let key = resolve(session, &name)?;
-    let unplanned = match plan::revert::plan(session, &key, args.version, None) {
+    let plan_error = match plan::revert::plan(session, &key, args.version, None) {
         Ok(step) => {
             prepare(session, &mut [step], args)?;
             None
@@ -58,7 +58,7 @@ fn revert_job(session: &mut Session<'_, '_>, name: &str, args: &JobRevert) -> Ou
         update: start(session, &key, args.version)?,
         ..UndoneJob::default()
     };
-    if let Some(reason) = unplanned {
+    if let Some(reason) = plan_error {
         session
             .ctx
             .warn(&format!("This revert has no plan: {reason}"));
@@ -108,7 +108,7 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
             .filter(|(found, _)| is_skipped_service(found));
         uncertain.extend(skipped.map(|(_, key)| key));
         changed
-            .map(|(found, key)| (key.clone(), decide_alone(found)))
+            .map(|(found, key)| (key.clone(), decide_in_client(found)))
             .collect()
     };
     let mut steps = Vec::new();
@@ -128,7 +128,7 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
             messages.lines().for_each(|it| session.ctx.print(it));
         }
     }
-    report_left(session, &mut decisions);
+    report_unreverted(session, &mut decisions);
     if decisions.is_empty() && uncertain.is_empty() {
         return Err(CommandError::failure(format!(
             "The last deploy of {path} has nothing to revert. Deploy the earlier file, or select any version with \
@@ -156,7 +156,11 @@ fn require_none_skipped(skipped: &[&ClusterJob]) -> Outcome {
 }
 
 /// Waits for the reverts of a file's jobs. Unless the scheduler `has_started` them, it starts one after the other.
-fn complete(session: &mut Session<'_, '_>, mut decisions: Undone, has_started: bool) -> Outcome {
+fn complete(
+    session: &mut Session<'_, '_>,
+    mut decisions: UndoDecisions,
+    has_started: bool,
+) -> Outcome {
     let mut reverted = Vec::new();
     for (key, decision) in &mut decisions {
         if !has_started {
@@ -188,7 +192,7 @@ fn is_skipped_service(found: &GetJobVersionsResult) -> bool {
     revertible_kind(found) == Some(Kind::Service) && !is_earlier_version_certain(found)
 }
 
-fn decide_alone(found: &GetJobVersionsResult) -> UndoneJob {
+fn decide_in_client(found: &GetJobVersionsResult) -> UndoneJob {
     let is_certain = revertible_kind(found).is_some_and(|it| it != Kind::Batch)
         && is_earlier_version_certain(found);
     let obstacle =
@@ -201,7 +205,7 @@ fn decide_alone(found: &GetJobVersionsResult) -> UndoneJob {
 }
 
 /// Names the jobs that stay as they are, and drops them from `decisions`.
-fn report_left(session: &mut Session<'_, '_>, decisions: &mut Undone) {
+fn report_unreverted(session: &mut Session<'_, '_>, decisions: &mut UndoDecisions) {
     let mut left = Vec::new();
     for (key, decision) in decisions.iter() {
         if let Some(obstacle) = &decision.obstacle {
@@ -262,8 +266,8 @@ fn start(
 /// Waits until all updates serve, and then for their watches. The failure of one does not stop the others.
 fn await_updates(
     session: &mut Session<'_, '_>,
-    decisions: &Undone,
-    names_each: bool,
+    decisions: &UndoDecisions,
+    prints_results: bool,
 ) -> Outcome<()> {
     let mut progress = Vec::new();
     for (key, decision) in decisions {
@@ -285,7 +289,7 @@ fn await_updates(
             }
             (reached, _) => reached.map(drop),
         };
-        if names_each {
+        if prints_results {
             let result = if verdict.is_ok() {
                 "reverted"
             } else {

@@ -287,14 +287,14 @@ fn stored_names(
     session: &mut Session<'_, '_>,
     cluster: &str,
     scope: &SecretKey,
-    has_unused: bool,
+    includes_unused: bool,
 ) -> Outcome<Vec<String>> {
     let (role, environment) = (scope.role.clone(), scope.environment.clone());
     let request = Request::ListSecrets(Box::new(ListSecrets { role, environment }));
     let ListSecretsResult { secrets } = session.query(cluster, &request)?.unwrap_or_default();
     let wanted = secrets
         .into_iter()
-        .filter(|it| has_unused || !it.jobs.is_empty());
+        .filter(|it| includes_unused || !it.jobs.is_empty());
     Ok(wanted.filter_map(|it| it.key?.name).collect())
 }
 

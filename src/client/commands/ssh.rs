@@ -28,7 +28,7 @@ const PACKAGED_ROOT: &str = "/var/lib/aurora/agent";
 /// Directory name of a task's most recent run.
 const SLAVE_RUN: &str = "latest";
 /// The remote shell's exit status if it cannot enter the task's directory. Commands are unlikely to use it.
-const NO_SANDBOX: i32 = 199;
+const NO_SANDBOX_EXIT_CODE: i32 = 199;
 
 /// A running task and its location.
 struct SshTarget {
@@ -107,7 +107,7 @@ impl SandboxLocations {
         let first = directory(first.map_or(SLAVE_ROOT, String::as_str));
         let second = directory(reported.map_or(PACKAGED_ROOT, String::as_str));
         // The login shell may not be a POSIX one. zsh and csh give up at a pattern without a match, which is safe too.
-        format!("test -d {first} && cd {first} || cd {second} || exit {NO_SANDBOX}")
+        format!("test -d {first} && cd {first} || cd {second} || exit {NO_SANDBOX_EXIT_CODE}")
     }
 }
 
@@ -131,7 +131,7 @@ impl SshTarget {
     }
 
     /// Describes a failure of [`Self::enter`].
-    fn no_sandbox(&self) -> String {
+    fn no_sandbox_message(&self) -> String {
         format!(
             "cannot enter the sandbox of {} on {}; check the login's permissions, and set slave_root in clusters.json \
              to the work directory of that host's agent",
@@ -213,7 +213,7 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &TaskRun) -> Outcome {
                 loop {
                     let next = queue.lock().ok().and_then(|mut queue| queue.next());
                     let Some(target) = next else { break };
-                    if run_remote(target, args, command, &sender) == Some(NO_SANDBOX) {
+                    if run_remote(target, args, command, &sender) == Some(NO_SANDBOX_EXIT_CODE) {
                         missing_sandboxes.fetch_add(1, Ordering::Relaxed);
                     }
                 }
@@ -267,7 +267,7 @@ fn run_remote(
     let problem = match &result {
         Ok(status) if status.success() => return status.code(),
         Ok(status) if status.code() == Some(255) => "ssh could not connect".to_owned(),
-        Ok(status) if status.code() == Some(NO_SANDBOX) => target.no_sandbox(),
+        Ok(status) if status.code() == Some(NO_SANDBOX_EXIT_CODE) => target.no_sandbox_message(),
         Ok(status) => format!("the command failed with {status}"),
         Err(error) => format!("cannot run ssh: {error}"),
     };
@@ -351,8 +351,8 @@ pub(crate) fn ssh(session: &mut Session<'_, '_>, args: &TaskSsh) -> Outcome {
         session.ctx.warn(&text);
     }
     let exit = wait(&mut child, "ssh")?;
-    if i32::from(exit.code()) == NO_SANDBOX {
-        return Err(CommandError::failure(target.no_sandbox()));
+    if i32::from(exit.code()) == NO_SANDBOX_EXIT_CODE {
+        return Err(CommandError::failure(target.no_sandbox_message()));
     }
     Ok(exit)
 }
@@ -446,9 +446,12 @@ fn directory(target: &SshTarget, options: &[String]) -> Outcome<String> {
         // A `LocalCommand` or the shell's startup files may print before `pwd`.
         return Ok(stdout.lines().next_back().unwrap_or_default().to_owned());
     }
-    if output.status.code() == Some(NO_SANDBOX) {
+    if output.status.code() == Some(NO_SANDBOX_EXIT_CODE) {
         // COMPAT: the status of a failed `cd`.
-        return Err(CommandError::new(Exit::Child(1), target.no_sandbox()));
+        return Err(CommandError::new(
+            Exit::Child(1),
+            target.no_sandbox_message(),
+        ));
     }
     let message = format!(
         "cannot find the sandbox of {} on {}",

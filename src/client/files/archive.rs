@@ -1,6 +1,6 @@
 //! Packs a [`Tree`] into tar archives that depend only on names, content and executable bits.
 
-use super::parts::Cuts;
+use super::parts::SplitPoints;
 use super::review::Contents;
 use super::tree::{Entry, Tree, parents};
 use aurora_archive::Listing;
@@ -35,7 +35,7 @@ pub(super) struct Usage {
     largest: Vec<(PathBuf, u64)>,
     /// Sockets, pipes and devices, which are not packed.
     pub skipped: Vec<PathBuf>,
-    cuts: Cuts,
+    split_points: SplitPoints,
 }
 
 impl Usage {
@@ -55,7 +55,7 @@ impl Usage {
             };
             let size = BLOCK + content.next_multiple_of(BLOCK);
             if tree.has_parts && kind.is_file() {
-                usage.cuts.add_file(entry.target, content);
+                usage.split_points.add_file(entry.target, content);
             }
             usage.count += 1;
             usage.size = usage.size.saturating_add(size);
@@ -129,9 +129,9 @@ impl Archive {
             chunks,
         };
         let mut builder = Builder::new(BufWriter::with_capacity(BUFFER_BYTES, writer));
-        let cuts = usage.cuts.paths(usage.size);
+        let split_points = usage.split_points.paths(usage.size);
         tree.walk(&mut |entry| {
-            if cuts.contains(entry.target) {
+            if split_points.contains(entry.target) {
                 begin_part(&mut builder, entry.target)?;
             }
             append(&mut builder, entry)

@@ -7,18 +7,18 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 /// Whether a directory is the top of a checkout. In a submodule or a worktree, `.git` is a file.
-pub(super) fn is_top(directory: &Path) -> bool {
+pub(super) fn is_root(directory: &Path) -> bool {
     let git = directory.join(".git");
     git.is_file() || git.join("HEAD").exists()
 }
 
 pub(super) fn is_in_checkout(directory: &Path) -> bool {
-    directory.ancestors().any(is_top)
+    directory.ancestors().any(is_root)
 }
 
 /// Whether the rules of the checkout around a directory ignore it, even if it has tracked files.
 pub(super) fn ignores_directory(directory: &Path) -> bool {
-    let Some(parent) = directory.parent().filter(|_| !is_top(directory)) else {
+    let Some(parent) = directory.parent().filter(|_| !is_root(directory)) else {
         return false;
     };
     let mut git = git(parent);
@@ -29,8 +29,11 @@ pub(super) fn ignores_directory(directory: &Path) -> bool {
 }
 
 /// Returns the outermost paths in a directory that Git ignores and does not track. Other checkouts in it are skipped.
-/// `more` are patterns that it ignores as well.
-pub(super) fn ignored_paths(directory: &Path, more: &[&str]) -> Result<BTreeSet<PathBuf>, String> {
+/// `extra_patterns` are patterns that it ignores as well.
+pub(super) fn ignored_paths(
+    directory: &Path,
+    extra_patterns: &[&str],
+) -> Result<BTreeSet<PathBuf>, String> {
     let mut arguments = vec![
         "ls-files",
         "-z",
@@ -39,7 +42,11 @@ pub(super) fn ignored_paths(directory: &Path, more: &[&str]) -> Result<BTreeSet<
         "--exclude-standard",
         "--directory",
     ];
-    arguments.extend(more.iter().flat_map(|pattern| ["--exclude", pattern]));
+    arguments.extend(
+        extra_patterns
+            .iter()
+            .flat_map(|pattern| ["--exclude", pattern]),
+    );
     let output = git_output(directory, &arguments).map_err(|cause| {
         format!(
             "Git decides what is uploaded from a checkout, but cannot read {} ({cause}). Make \"git ls-files\" work \

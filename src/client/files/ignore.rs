@@ -100,7 +100,7 @@ impl IgnoreFile {
     }
 
     /// Whether a negated pattern names a path in `directory`.
-    pub(super) fn restores_below(&self, directory: &Path) -> bool {
+    pub(super) fn reincludes_below(&self, directory: &Path) -> bool {
         let Some(prefix) = self.relative(directory).map(|it| it + "/") else {
             return false;
         };

@@ -10,13 +10,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 /// Smaller uploads stay whole.
-const UPLOAD_BYTES_MIN: u64 = 16 << 20;
+const SPLIT_THRESHOLD_BYTES: u64 = 16 << 20;
 /// A file of this size gets a part of its own if possible, so that it is not sent again with its neighbors.
 const LARGE_FILE_BYTES: u64 = 4 << 20;
 
 /// The order of preference.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Cut {
+struct SplitPoint {
     is_between_small_files: bool,
     hash: [u8; 32],
     /// The first file of the new part.
@@ -25,18 +25,18 @@ struct Cut {
 
 /// The best cuts among the files so far.
 #[derive(Debug, Default)]
-pub(super) struct Cuts {
-    best: BTreeSet<Cut>,
+pub(super) struct SplitPoints {
+    best: BTreeSet<SplitPoint>,
     previous_size: Option<u64>,
 }
 
-impl Cuts {
+impl SplitPoints {
     /// Considers a cut before the next file of the upload.
     pub(super) fn add_file(&mut self, path: &Path, size: u64) {
         let Some(previous_size) = self.previous_size.replace(size) else {
             return;
         };
-        self.best.insert(Cut {
+        self.best.insert(SplitPoint {
             is_between_small_files: size.max(previous_size) < LARGE_FILE_BYTES,
             hash: Sha256::of(path.as_os_str().as_bytes()).digest(),
             path: path.to_owned(),
@@ -48,7 +48,7 @@ impl Cuts {
 
     /// Returns the files that begin a new part of an upload of this size.
     pub(super) fn paths(&self, upload_size: u64) -> BTreeSet<&Path> {
-        if upload_size <= UPLOAD_BYTES_MIN {
+        if upload_size <= SPLIT_THRESHOLD_BYTES {
             return BTreeSet::new();
         }
         self.best.iter().map(|it| it.path.as_path()).collect()

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 /// What the ignore files say about an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Choice {
+pub(super) enum Inclusion {
     Included,
     Excluded,
     /// A directory that Git ignores, from which `.auroraignore` brings something back.
-    Searched,
+    Partial,
 }
 
 /// The ignore files of a directory and its parents, outermost first.
@@ -25,7 +25,7 @@ pub(super) struct Selection {
     /// which Git was asked.
     checkouts: Option<Vec<Option<BTreeSet<PathBuf>>>>,
     /// Patterns that count as Git's, so that they do not apply to tracked files.
-    more_patterns: &'static [&'static str],
+    extra_patterns: &'static [&'static str],
     /// Left out, unless `.auroraignore` brings it back.
     job_file: Option<PathBuf>,
     /// The source of the upload, as given and without symlinks.
@@ -50,20 +50,20 @@ impl Selection {
     }
 
     /// Lets Git decide instead of these files, wherever the upload is in a checkout.
-    pub(super) fn ask_git(&mut self, omits_dependencies: bool) -> Result<(), String> {
+    pub(super) fn delegate_to_git(&mut self, omits_dependencies: bool) -> Result<(), String> {
         if omits_dependencies {
-            self.more_patterns = &ignore::DEPENDENCIES;
+            self.extra_patterns = &ignore::DEPENDENCIES;
             self.git
                 .get_or_insert_default()
                 .push(IgnoreFile::dependencies());
         }
         let source = &self.real_source;
         // `enter` asks at the top of a checkout. One that ignores the whole source says nothing about its contents.
-        let is_below_top =
-            source.is_dir() && !checkout::is_top(source) && checkout::is_in_checkout(source);
+        let is_below_root =
+            source.is_dir() && !checkout::is_root(source) && checkout::is_in_checkout(source);
         let mut checkouts = Vec::new();
-        if is_below_top && !checkout::ignores_directory(source) {
-            checkouts.push(Some(checkout::ignored_paths(source, self.more_patterns)?));
+        if is_below_root && !checkout::ignores_directory(source) {
+            checkouts.push(Some(checkout::ignored_paths(source, self.extra_patterns)?));
         }
         self.checkouts = Some(checkouts);
         Ok(())
@@ -71,7 +71,7 @@ impl Selection {
 
     /// Whether Git decides on the source itself.
     pub(super) fn is_in_checkout(&self) -> bool {
-        self.checkouts.iter().any(|it| !it.is_empty()) || checkout::is_top(&self.real_source)
+        self.checkouts.iter().any(|it| !it.is_empty()) || checkout::is_root(&self.real_source)
     }
 
     /// Returns a path in the upload as Git sees it.
@@ -92,8 +92,8 @@ impl Selection {
             files.push(IgnoreFile::load_git(directory, &real)?);
         }
         if let Some(checkouts) = &mut self.checkouts {
-            let ignored =
-                checkout::is_top(&real).then(|| checkout::ignored_paths(&real, self.more_patterns));
+            let ignored = checkout::is_root(&real)
+                .then(|| checkout::ignored_paths(&real, self.extra_patterns));
             checkouts.push(ignored.transpose()?);
         }
         Ok(())
@@ -115,24 +115,24 @@ impl Selection {
         source: &Path,
         name: &Path,
         is_directory: bool,
-        parent: Choice,
-    ) -> Choice {
+        parent: Inclusion,
+    ) -> Inclusion {
         match ignore::excludes(&self.own, name, is_directory) {
-            Some(true) => return Choice::Excluded,
-            Some(false) => return Choice::Included,
+            Some(true) => return Inclusion::Excluded,
+            Some(false) => return Inclusion::Included,
             None => {}
         }
         let real = self.real(source);
         if self.job_file.as_ref() == Some(&real) {
-            return Choice::Excluded;
+            return Inclusion::Excluded;
         }
-        let is_ignored = parent == Choice::Searched || self.is_git_ignored(&real, is_directory);
+        let is_ignored = parent == Inclusion::Partial || self.is_git_ignored(&real, is_directory);
         if !is_ignored {
-            Choice::Included
-        } else if is_directory && self.own.iter().any(|it| it.restores_below(name)) {
-            Choice::Searched
+            Inclusion::Included
+        } else if is_directory && self.own.iter().any(|it| it.reincludes_below(name)) {
+            Inclusion::Partial
         } else {
-            Choice::Excluded
+            Inclusion::Excluded
         }
     }
 

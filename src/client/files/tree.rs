@@ -1,7 +1,7 @@
 //! Selects the entries that one `Files(...)` contains, and their paths in the sandbox.
 
 use super::ignore::{self, IgnoreFile};
-use super::selection::{Choice, Selection, is_in_gitignore};
+use super::selection::{Inclusion, Selection, is_in_gitignore};
 use super::{bytecode, checkout};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -204,11 +204,17 @@ impl Tree {
             metadata: &metadata,
         };
         if !self.uses_gitignore || self.has_clean_upload() && !selection.is_in_checkout() {
-            return self.descend(&root, &self.name, Choice::Included, &mut selection, visit);
+            return self.descend(
+                &root,
+                &self.name,
+                Inclusion::Included,
+                &mut selection,
+                visit,
+            );
         }
         // Git has no empty directories, so a directory waits for its first file. A checkout then uploads the same.
         let mut waiting: Vec<(PathBuf, PathBuf, Metadata)> = Vec::new();
-        let mut visit_filled = |entry: &Entry<'_>| {
+        let mut visit_nonempty = |entry: &Entry<'_>| {
             waiting.retain(|it| entry.target.starts_with(&it.1));
             if entry.metadata.is_dir() && entry.target != self.target {
                 let (source, target) = (entry.source.to_owned(), entry.target.to_owned());
@@ -227,9 +233,9 @@ impl Tree {
         self.descend(
             &root,
             &self.name,
-            Choice::Included,
+            Inclusion::Included,
             &mut selection,
-            &mut visit_filled,
+            &mut visit_nonempty,
         )
     }
 
@@ -264,8 +270,8 @@ impl Tree {
             .iter()
             .any(|it| ignore::DEPENDENCIES.iter().any(|name| it == *name));
         let omits_dependencies = self.omits_dependencies && !names_dependencies;
-        let asks_git = self.uses_gitignore && self.has_clean_upload();
-        if omits_dependencies && !asks_git {
+        let delegates_to_git = self.uses_gitignore && self.has_clean_upload();
+        if omits_dependencies && !delegates_to_git {
             selection.add_default(IgnoreFile::dependencies());
         }
         selection.enter(&self.base, Path::new(""))?;
@@ -275,8 +281,8 @@ impl Tree {
         if self.uses_gitignore {
             selection.use_git(&self.base)?;
         }
-        if asks_git {
-            selection.ask_git(omits_dependencies)?;
+        if delegates_to_git {
+            selection.delegate_to_git(omits_dependencies)?;
         }
         Ok(selection)
     }
@@ -285,7 +291,7 @@ impl Tree {
         &self,
         entry: &Entry<'_>,
         name: &Path,
-        choice: Choice,
+        choice: Inclusion,
         selection: &mut Selection,
         visit: &mut Visitor<'_>,
     ) -> Result<(), String> {
@@ -310,7 +316,7 @@ impl Tree {
             };
             let name = name.join(child);
             let choice = selection.choose(&source, &name, metadata.is_dir(), choice);
-            if self.excluded.contains(&target) || choice == Choice::Excluded {
+            if self.excluded.contains(&target) || choice == Inclusion::Excluded {
                 continue;
             }
             if metadata.is_file() && bytecode::is_stale(&source) {

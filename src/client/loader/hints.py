@@ -167,9 +167,9 @@ def misspelled_settings(names: Mapping[str, Any]) -> Iterator[str]:
     """Yields a warning for each variable that differs only in case from a setting that the file lacks."""
     for name, value in names.items():
         setting = name.lower()
-        is_meant = setting == "edition" and type(value) is int or setting == "application" and type(value) is str
+        has_right_type = setting == "edition" and type(value) is int or setting == "application" and type(value) is str
         # Files of Apache Aurora may have a constant APPLICATION of their own.
-        if is_meant and setting not in names and (setting == "edition" or "edition" in names):
+        if has_right_type and setting not in names and (setting == "edition" or "edition" in names):
             yield "%s does not set the file's %s; write %s = %r" % (name, setting, setting, value)
 
 

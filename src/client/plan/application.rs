@@ -143,7 +143,7 @@ impl Application {
             ));
         }
         if let Some(leftovers) = &mut leftovers {
-            self.keep_production(leftovers);
+            self.protect_production_jobs(leftovers);
         }
         Ok(leftovers)
     }
@@ -159,7 +159,7 @@ impl Application {
     }
 
     /// A copy for staging does not list production's jobs, so it must not prune them.
-    fn keep_production(&self, leftovers: &mut [Leftover]) {
+    fn protect_production_jobs(&self, leftovers: &mut [Leftover]) {
         let has_copy = |leftover: &Leftover| self.staging_copy_of(&leftover.key.job).is_some();
         if !leftovers.iter().any(has_copy) {
             return;

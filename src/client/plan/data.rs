@@ -74,13 +74,13 @@ pub(crate) fn plan(
     }
     check_skipped_batches(application, steps);
     for at in 0..steps.len() {
-        let warning = other_build(&steps[at], steps);
+        let warning = missing_build_warning(&steps[at], steps);
         steps[at].warnings.extend(warning);
     }
 }
 
 /// Returns the warning for a cron job that works in the directory of a service, and lacks that one's build.
-fn other_build(step: &Step, steps: &[Step]) -> Option<String> {
+fn missing_build_warning(step: &Step, steps: &[Step]) -> Option<String> {
     let owner = step.runtime.kept_workdir()?.of.as_ref()?;
     let service = steps
         .iter()

@@ -51,7 +51,7 @@ pub(crate) fn pin_all(
                 let (reason, deployed) = (&unresolved.message, deployed_image(session, key)?);
                 let deployed = deployed.as_deref().and_then(|it| it.split_once('@'));
                 let is_unusable =
-                    unresolved.is_missing && is_mistyped(&job.config, &image, deployed);
+                    unresolved.is_missing && is_unusable_tag(&job.config, &image, deployed);
                 if is_unusable && !is_dry_run {
                     return Err(CommandError::configuration(format!(
                         "Cannot update {key} to image {name}: {reason}. Nothing was changed.\nCorrect the tag, or push \
@@ -107,7 +107,7 @@ fn deployed_image(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<Op
 
 /// Whether a tag that its registry lacks cannot work, and would only stop the running task: the job's `deployed` name
 /// and digest come from the same repository, and no engine could have the image already.
-fn is_mistyped(
+fn is_unusable_tag(
     config: &JobConfiguration,
     image: &Reference,
     deployed: Option<(&str, &str)>,

@@ -8,13 +8,16 @@ use crate::task::job_runtime;
 pub(crate) fn order_domain_moves(steps: &mut [Step]) {
     for at in 0..steps.len() {
         let rest = &mut steps[at..];
-        match rest.iter().position(|it| successor(it, rest).is_none()) {
+        match rest
+            .iter()
+            .position(|it| new_domain_owner(it, rest).is_none())
+        {
             Some(next) => rest[..=next].rotate_right(1),
             None => rest[0]
                 .warnings
                 .push("the jobs swap domains, which interrupts this one's".to_owned()),
         }
-        if let Some(name) = successor(&steps[at], &steps[..at]) {
+        if let Some(name) = new_domain_owner(&steps[at], &steps[..at]) {
             let hint =
                 format!("keeps its domain until {name} has taken it over and passed its watch");
             steps[at].hints.push(hint);
@@ -24,7 +27,7 @@ pub(crate) fn order_domain_moves(steps: &mut [Step]) {
 }
 
 /// Returns the name of a job among `others` that gets one of the step's domains.
-fn successor<'s>(step: &Step, others: &'s [Step]) -> Option<&'s str> {
+fn new_domain_owner<'s>(step: &Step, others: &'s [Step]) -> Option<&'s str> {
     let old = job_runtime(current_version(step.versions.as_ref()?)?).domains;
     let mut others = others
         .iter()

@@ -47,7 +47,7 @@ pub(crate) fn is_local(url: &str) -> bool {
 }
 
 /// Returns a local URL of the scheduler on `socket`, if the URL of its leader is `leader`. Both end with a slash.
-pub(crate) fn url_if_led_by(leader: &str, socket: &Path) -> Option<String> {
+pub(crate) fn url_if_leader_is(leader: &str, socket: &Path) -> Option<String> {
     let config = super::http::config().timeout_global(Some(timeouts::FAILOVER));
     let response = Web::over(socket)
         .agent(config)

@@ -61,7 +61,7 @@ pub(crate) fn find(location: &str) -> Result<String, String> {
 pub(crate) fn find_schedulers(location: &str, settings: &Settings) -> Result<String, String> {
     let leader = find(location)?;
     Ok(
-        match local::url_if_led_by(&leader, &settings.scheduler_socket) {
+        match local::url_if_leader_is(&leader, &settings.scheduler_socket) {
             Some(own) if own != leader => format!("{own},{leader}"),
             Some(_) | None => leader,
         },

@@ -46,9 +46,9 @@ impl NeededPorts {
                 continue;
             };
             let read = |name| fs::read_to_string(process.join(name)).unwrap_or_default();
-            let (program, groups) = (read("comm"), read("cgroup"));
+            let (program, cgroups) = (read("comm"), read("cgroup"));
             // An earlier attempt has started the forwarder, or the job itself.
-            if program.starts_with("aurora") || groups.contains("/aurora") {
+            if program.starts_with("aurora") || cgroups.contains("/aurora") {
                 continue;
             }
             let pid = process.file_name().unwrap_or_default().display();
@@ -56,7 +56,7 @@ impl NeededPorts {
             lines.push(format!(
                 "  port {port} of {job} is taken by {program}, process {pid}"
             ));
-            units.extend(units_of(&groups));
+            units.extend(systemd_units(&cgroups));
         }
         if lines.is_empty() {
             return lines;
@@ -79,8 +79,8 @@ impl NeededPorts {
 
 /// Returns the system's service that a `/proc/PID/cgroup` names. For an instance, such as `postgresql@15-main`, it adds
 /// the service that starts it at each boot.
-fn units_of(groups: &str) -> Vec<String> {
-    let mut paths = groups
+fn systemd_units(cgroups: &str) -> Vec<String> {
+    let mut paths = cgroups
         .lines()
         .filter_map(|it| Some(it.split_once(":/system.slice/")?.1));
     let Some(unit) =

@@ -86,14 +86,14 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
     ctx.settings.cluster_files = vec![prepared.clusters_file.clone()];
     let session = &mut Session::start(ctx, &zookeeper::transport, Rng::from_os())?;
     let cluster = host::cluster(session, None)?;
-    let survivors = wait_for_agents(session, &cluster, &BTreeSet::new())?;
+    let connected_hosts = wait_for_agents(session, &cluster, &BTreeSet::new())?;
     if let Some(file) = &prepared.file {
         restore_state(session, file, prepared.start_scheduler, args).map_err(|error| {
             let note = "This host keeps the backup's keys and configuration. To continue, run this command again.";
             CommandError::new(error.exit, format!("{}\n{note}", error.message))
         })?;
         prepared.deploys.stop_batch_jobs(session, &cluster)?;
-        wait_for_agents(session, &cluster, &survivors)?;
+        wait_for_agents(session, &cluster, &connected_hosts)?;
     } else if super::fetch(session, &cluster)?.repository.is_some() {
         session.ctx.print("The state is already restored.");
     } else {
@@ -103,8 +103,8 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
         ));
     }
     // Without this host's agent, the cluster has nowhere to move their tasks, or runs on Mesos.
-    if !args.rehearse && !survivors.is_empty() {
-        give_up_lost_hosts(session, &cluster, args.yes)?;
+    if !args.rehearse && !connected_hosts.is_empty() {
+        remove_lost_hosts(session, &cluster, args.yes)?;
     }
     let mut exit = Exit::Ok;
     if !args.rehearse {
@@ -225,7 +225,7 @@ fn wait_for_agents(
 }
 
 /// Otherwise each task would wait for its host's timeout, and each host would stay a problem until it is removed.
-fn give_up_lost_hosts(
+fn remove_lost_hosts(
     session: &mut Session<'_, '_>,
     cluster: &str,
     is_confirmed: bool,

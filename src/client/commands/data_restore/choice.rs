@@ -4,10 +4,10 @@ use aurora_restic::SavedCopy;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Backups without a round are assumed to belong together if they begin within this time.
-const SAME_ROUND_MS: i64 = 3_600_000;
+const ROUND_WINDOW_MS: i64 = 3_600_000;
 
 /// The time of a copy's round.
-pub(super) fn round_of(copy: &SavedCopy) -> i64 {
+pub(super) fn round_time_ms(copy: &SavedCopy) -> i64 {
     copy.round_ms.unwrap_or(copy.time_ms)
 }
 
@@ -34,7 +34,7 @@ pub(super) fn assign_rounds<'c>(directories: impl Iterator<Item = &'c mut Vec<Sa
             Some(round)
                 if is_open
                     && round.iter().all(|it| it.0 != index)
-                    && copy.time_ms - round[0].1.time_ms < SAME_ROUND_MS =>
+                    && copy.time_ms - round[0].1.time_ms < ROUND_WINDOW_MS =>
             {
                 round.push((index, copy));
             }
@@ -53,7 +53,7 @@ pub(super) fn assign_rounds<'c>(directories: impl Iterator<Item = &'c mut Vec<Sa
 
 /// The rounds that a restore may use.
 #[derive(Debug)]
-pub(super) enum Selection {
+pub(super) enum RoundSelection {
     /// The user has passed the time of this round, or of one of its copies.
     Round { round_ms: i64, is_of_pinned: bool },
     /// The last one, except for these, which were not complete at the time that the user has passed.
@@ -62,32 +62,32 @@ pub(super) enum Selection {
 
 /// Why a directory gets no copy.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Refusal<'c> {
+pub(super) enum NoCopyReason<'c> {
     /// It has none that is old enough.
     TooEarly,
     /// Nothing tells which history is meant. These are the last copies of each.
-    Histories(Vec<&'c SavedCopy>),
+    AmbiguousHistory(Vec<&'c SavedCopy>),
 }
 
-impl Selection {
+impl RoundSelection {
     /// `copies` are those of all directories of an application.
     pub(super) fn new(copies: &[&SavedCopy], at: Option<i64>) -> Self {
         let Some(at) = at.map(seconds) else {
             return Self::Latest(BTreeSet::new());
         };
-        let is_round_named = |copy: &SavedCopy| seconds(round_of(copy)) == at;
+        let is_round_named = |copy: &SavedCopy| seconds(round_time_ms(copy)) == at;
         let named = copies
             .iter()
             .filter(|it| is_round_named(it) || seconds(it.time_ms) == at);
         // Another cluster may have a job of the same name, on the same schedule.
         match named.max_by_key(|it| (is_round_named(it), it.is_of_pinned, it.time_ms)) {
             Some(copy) => Self::Round {
-                round_ms: round_of(copy),
+                round_ms: round_time_ms(copy),
                 is_of_pinned: copy.is_of_pinned,
             },
             None => {
                 let later = copies.iter().filter(|it| seconds(it.time_ms) > at);
-                Self::Latest(later.map(|it| round_of(it)).collect())
+                Self::Latest(later.map(|it| round_time_ms(it)).collect())
             }
         }
     }
@@ -95,8 +95,8 @@ impl Selection {
     /// Returns the copies of a directory that are not too late, oldest first.
     pub(super) fn candidates<'c>(&self, copies: &'c [SavedCopy]) -> Vec<&'c SavedCopy> {
         let is_early_enough = |copy: &&SavedCopy| match self {
-            Self::Round { round_ms, .. } => round_of(copy) <= *round_ms,
-            Self::Latest(rounds) => !rounds.contains(&round_of(copy)),
+            Self::Round { round_ms, .. } => round_time_ms(copy) <= *round_ms,
+            Self::Latest(rounds) => !rounds.contains(&round_time_ms(copy)),
         };
         copies.iter().filter(is_early_enough).collect()
     }
@@ -106,7 +106,7 @@ impl Selection {
         &self,
         copies: &'c [SavedCopy],
         allows_changes: bool,
-    ) -> Result<&'c SavedCopy, Refusal<'c>> {
+    ) -> Result<&'c SavedCopy, NoCopyReason<'c>> {
         let candidates = self.candidates(copies);
         let is_good = |copy: &SavedCopy| copy.is_consistent || allows_changes;
         if let Self::Round {
@@ -116,33 +116,33 @@ impl Selection {
         {
             let best = candidates.into_iter().max_by_key(|it| {
                 (
-                    round_of(it) == round_ms,
+                    round_time_ms(it) == round_ms,
                     it.is_of_pinned == is_of_pinned,
                     is_good(it),
                     it.time_ms,
                 )
             });
             // A directory that was added later has only later copies.
-            return best.or(copies.first()).ok_or(Refusal::TooEarly);
+            return best.or(copies.first()).ok_or(NoCopyReason::TooEarly);
         }
         let best = candidates
             .iter()
             .max_by_key(|it| (it.is_of_pinned, is_good(it), it.time_ms));
-        let best = *best.ok_or(Refusal::TooEarly)?;
+        let best = *best.ok_or(NoCopyReason::TooEarly)?;
         let last_of_each = BTreeMap::from_iter(candidates.iter().map(|it| (&it.series, *it)));
-        let is_clear = if best.is_of_pinned {
+        let is_unambiguous = if best.is_of_pinned {
             // A later copy may be of a restore that the cluster's own backup does not know, or that was undone.
             candidates.last().is_some_and(|it| it.is_of_pinned)
         } else {
             last_of_each.len() == 1
         };
-        if is_clear {
+        if is_unambiguous {
             return Ok(best);
         }
         let mut listed = Vec::from_iter(last_of_each.into_values().chain([best]));
         listed.sort_by_key(|it| (it.time_ms, &it.id));
         listed.dedup();
-        Err(Refusal::Histories(listed))
+        Err(NoCopyReason::AmbiguousHistory(listed))
     }
 }
 
@@ -167,7 +167,7 @@ mod tests {
     fn chosen(directories: &[Vec<SavedCopy>], at: Option<i64>) -> Vec<Option<i64>> {
         let mut directories = directories.to_vec();
         assign_rounds(directories.iter_mut());
-        let selection = Selection::new(
+        let selection = RoundSelection::new(
             &Vec::from_iter(directories.iter().flatten()),
             at.map(|it| it * 1_000),
         );
@@ -202,7 +202,7 @@ mod tests {
         let mut directories = [0, 14].map(|delay| vec![copy(DAY + delay, None, "own")]);
         let later = directories[1].clone();
         assign_rounds(directories.iter_mut());
-        let printed = seconds(round_of(&directories[0][0]));
+        let printed = seconds(round_time_ms(&directories[0][0]));
         assert_eq!(chosen(&[later], Some(printed)), [Some(DAY + 14)]);
     }
 

@@ -1,6 +1,6 @@
 //! The text and the JSON for backups. `--at` accepts every time that they show.
 
-use super::choice::{Refusal, round_of};
+use super::choice::{NoCopyReason, round_time_ms};
 use super::tasks::Restore;
 use crate::exit::CommandError;
 use crate::render::history::time;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 /// A round that took longer than this is shown with its duration.
-const USUAL_DISTANCE: Duration = Duration::from_secs(60);
+const LONG_ROUND_THRESHOLD: Duration = Duration::from_secs(60);
 
 pub(super) fn instant(time_ms: i64, zone: &TimeZone) -> String {
     let at = time(time_ms, zone);
@@ -26,7 +26,7 @@ pub(super) fn instant(time_ms: i64, zone: &TimeZone) -> String {
 
 /// Describes copies of one round, of which there is at least one.
 pub(super) fn round(session: &Session<'_, '_>, copies: &[&SavedCopy]) -> String {
-    let start = Timestamp(round_of(copies[0]));
+    let start = Timestamp(round_time_ms(copies[0]));
     let at = instant(start.as_ms(), &session.ctx.settings.zone);
     let age = format::duration(session.ctx.time().wall().since(start));
     let size: Option<u64> = copies.iter().map(|it| it.size).sum();
@@ -38,7 +38,7 @@ pub(super) fn round(session: &Session<'_, '_>, copies: &[&SavedCopy]) -> String 
     let distances = copies
         .iter()
         .map(|it| Duration::from_millis(it.time_ms.abs_diff(start.as_ms())));
-    if let Some(distance) = distances.max().filter(|it| *it > USUAL_DISTANCE) {
+    if let Some(distance) = distances.max().filter(|it| *it > LONG_ROUND_THRESHOLD) {
         remarks += &format!("; copied within {}", format::duration(distance));
     }
     if copies.iter().any(|it| !it.is_consistent) {
@@ -65,24 +65,24 @@ pub(super) fn to_json(restore: &Restore<'_>, name: &str, copy: &SavedCopy) -> Va
     json!({
         "job": restore.owner.key.to_string(), "instance": restore.request.instance, "name": name,
         "host": restore.request.host.as_deref().unwrap_or_default(),
-        "snapshot": copy.id, "time_ms": copy.time_ms, "round_ms": round_of(copy), "consistent": copy.is_consistent,
+        "snapshot": copy.id, "time_ms": copy.time_ms, "round_ms": round_time_ms(copy), "consistent": copy.is_consistent,
         "size_bytes": copy.size,
     })
 }
 
 /// Explains why the directory `name`, which has at least one copy, gets none.
-pub(super) fn refusal(
+pub(super) fn no_copy_error(
     session: &Session<'_, '_>,
     name: &str,
     copies: &[SavedCopy],
-    refusal: &Refusal<'_>,
+    reason: &NoCopyReason<'_>,
 ) -> CommandError {
-    let message = match refusal {
-        Refusal::TooEarly => format!(
+    let message = match reason {
+        NoCopyReason::TooEarly => format!(
             "The repository has no backup of '{name}' from then. The oldest is of {}.",
             round(session, &[&copies[0]])
         ),
-        Refusal::Histories(last_of_each) => {
+        NoCopyReason::AmbiguousHistory(last_of_each) => {
             let lines = last_of_each
                 .iter()
                 .map(|it| format!("\n  {}", round(session, &[it])));
@@ -105,7 +105,10 @@ pub(super) fn mention_alternatives(
     let is_restored = candidates
         .iter()
         .any(|it| it.is_of_pinned && it.series != chosen.series);
-    if candidates.iter().any(|it| round_of(it) > round_of(chosen)) {
+    if candidates
+        .iter()
+        .any(|it| round_time_ms(it) > round_time_ms(chosen))
+    {
         session.ctx.warn(
             "A later copy may be inconsistent, or is of another directory. See --list and --at.",
         );

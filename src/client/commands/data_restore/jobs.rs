@@ -190,17 +190,22 @@ pub(super) fn stop(session: &mut Session<'_, '_>, jobs: &[&Job]) -> Outcome<()> 
 
 /// Starts all jobs before it waits for one, since they may need each other. Returns the failures.
 ///
-/// Only the backup jobs whose latest secret has `proven` to work get that value. A restore deploys no other.
+/// Only the backup jobs in `with_verified_secret` get the latest value of their secret, which the restore has shown to
+/// work. The other jobs keep their deployed values.
 pub(super) fn start(
     session: &mut Session<'_, '_>,
     jobs: &[&Job],
-    proven: &[&ClusterJob],
+    with_verified_secret: &[&ClusterJob],
     is_awaited: impl Fn(&Job) -> bool,
 ) -> Vec<String> {
     let mut failures = Vec::new();
     for Job { key, .. } in jobs {
         session.ctx.print(&format!("Starting {key}."));
-        let started = send(session, key, &start_request(key, !proven.contains(&key)));
+        let started = send(
+            session,
+            key,
+            &start_request(key, !with_verified_secret.contains(&key)),
+        );
         failures.extend(
             started
                 .err()

@@ -16,7 +16,7 @@ use crate::session::Session;
 use crate::tty::{InterruptNotice, block_hangup};
 use aurora_thrift::api::JobState;
 use jobs::Job;
-use replaced::Replaced;
+use replaced::ReplacedName;
 use schema::Notes;
 use scope::Scope;
 use std::collections::BTreeSet;
@@ -30,7 +30,7 @@ fn plan_all<'a>(
     scope: &'a Scope,
     args: &DataRestore,
 ) -> Outcome<(Vec<Plan<'a>>, Vec<String>)> {
-    let without_backups = match Replaced::of(args) {
+    let without_backups = match ReplacedName::of(args) {
         Some(replaced) => Some(replaced.plan(session, scope, args)?),
         None => source::plan_copies(session, scope, args)?,
     };
@@ -56,7 +56,7 @@ fn check_usage(args: &DataRestore) -> Outcome<()> {
     } else if args.all && args.from.is_some() {
         "--from needs a job instead of --all"
     } else if is_file
-        && (args.file.is_some() || args.from.is_some() && Replaced::of(args).is_none())
+        && (args.file.is_some() || args.from.is_some() && ReplacedName::of(args).is_none())
     {
         "--file, and --from with another job, need a job instead of a job file"
     } else if !is_file && args.environment.is_some() {
@@ -192,8 +192,8 @@ fn apply(
 ) -> Vec<String> {
     let mut active = active_users(scope, &planned);
     // A directory that was set aside or copied may itself have come from an older backup.
-    let is_untimed = |(it, parts): &Plan<'_>| it.is_from_other_environment || parts.is_empty();
-    let is_history_unknown = scope.lacks_lineage() || planned.iter().any(is_untimed);
+    let has_unknown_age = |(it, parts): &Plan<'_>| it.is_from_other_environment || parts.is_empty();
+    let is_history_unknown = scope.lacks_lineage() || planned.iter().any(has_unknown_age);
     if !active.is_empty() {
         notice.set(&format!(
             "Interrupted. Nothing was deleted. To start the jobs, run: {}",
@@ -207,25 +207,33 @@ fn apply(
         (done, failed) = replace_all(session, planned, args.all, &mut failures);
     }
     // If an instance has no earlier data to fall back on, leave its job stopped, or it would start empty.
-    for restore in failed.iter().filter(|it| scope.before(it).is_none()) {
+    for restore in failed
+        .iter()
+        .filter(|it| scope.previous_directory(it).is_none())
+    {
         active.retain(|it| it.key != restore.owner.key);
     }
-    let (mut restored, mut proven) = (Vec::new(), Vec::new());
+    let (mut restored, mut with_verified_secret) = (Vec::new(), Vec::new());
     for (restore, parts) in &done {
         restored.push(restore.owner);
         let sources = parts.iter().map(|it| &it.job.key);
-        proven.extend(sources.filter(|it| !restore.with_old_secret.contains(it)));
+        with_verified_secret.extend(sources.filter(|it| !restore.with_old_secret.contains(it)));
     }
     // ORDER: while the jobs are stopped, because the scheduler does not call a deploy unfinished while one is changing.
     let notes = Notes::read(session, &scope.deployed, &restored).unwrap_or_else(|error| {
         failures.push(error.message);
         Notes::default()
     });
-    failures.extend(jobs::start(session, &active, &proven, |job| {
-        is_stopped
-            && notes.can_answer(job)
-            && !failed.iter().any(|it| job.uses_data_of(&it.owner.key))
-    }));
+    failures.extend(jobs::start(
+        session,
+        &active,
+        &with_verified_secret,
+        |job| {
+            is_stopped
+                && notes.can_answer(job)
+                && !failed.iter().any(|it| job.uses_data_of(&it.owner.key))
+        },
+    ));
     if done.iter().any(|(it, _)| it.needs_backup) {
         jobs::back_up(session, scope, &restored, &active);
     }
@@ -287,9 +295,9 @@ pub(super) fn await_recovery(session: &mut Session<'_, '_>, cluster: &str) -> Ou
             .filter(|it| it.state == Some(JobState::Active)),
     );
     let notes = Notes::read(session, &deployed, &active)?;
-    let silent = jobs::await_services(session, &active, |it| notes.can_answer(it));
+    let readiness_failures = jobs::await_services(session, &active, |it| notes.can_answer(it));
     // A database that nobody can reach is the cause of the other failures, so it comes first.
-    let failures = [jobs::port_conflicts(session, &active), silent].concat();
+    let failures = [jobs::port_conflicts(session, &active), readiness_failures].concat();
     if !failures.is_empty() {
         return Err(CommandError::failure(failures.join("\n")));
     }

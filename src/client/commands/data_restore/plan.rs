@@ -1,6 +1,6 @@
 //! Plans restores from backups: reads the repositories, and prints the rounds or the chosen copies.
 
-use super::choice::{Selection, assign_rounds, round_of};
+use super::choice::{RoundSelection, assign_rounds, round_time_ms};
 use super::jobs::Job;
 use super::scope::{Scope, Wanted};
 use super::tasks::{Part, Restore};
@@ -127,12 +127,12 @@ impl<'a> Planner<'a, '_> {
         } in &mut instances
         {
             for Directory { name, job, copies } in directories {
-                restore.measure(session, job, copies);
+                restore.fetch_sizes(session, job, copies);
                 self.shown
                     .extend(copies.iter().map(|it| describe::to_json(restore, name, it)));
             }
         }
-        let mut rounds = Vec::from_iter(all_copies(&instances).into_iter().map(round_of));
+        let mut rounds = Vec::from_iter(all_copies(&instances).into_iter().map(round_time_ms));
         rounds.sort_unstable();
         rounds.dedup();
         for round_ms in rounds {
@@ -147,7 +147,7 @@ impl<'a> Planner<'a, '_> {
                     let own = directory
                         .copies
                         .iter()
-                        .filter(|it| round_of(it) == round_ms);
+                        .filter(|it| round_time_ms(it) == round_ms);
                     if let Some(best) =
                         own.max_by_key(|it| it.is_consistent || directory.allows_changes())
                     {
@@ -174,7 +174,7 @@ impl<'a> Planner<'a, '_> {
         at: Option<i64>,
     ) {
         let (selection, first) = (
-            Selection::new(&all_copies(&instances), at),
+            RoundSelection::new(&all_copies(&instances), at),
             self.planned.len(),
         );
         for Instance {
@@ -196,14 +196,20 @@ impl<'a> Planner<'a, '_> {
         }
         let planned = &self.planned[first..];
         let round_ms = match selection {
-            Selection::Round { round_ms, .. } => round_ms,
-            Selection::Latest(_) => {
+            RoundSelection::Round { round_ms, .. } => round_ms,
+            RoundSelection::Latest(_) => {
                 let parts = planned.iter().flat_map(|(_, parts)| parts);
-                parts.map(|it| round_of(&it.copy)).max().unwrap_or_default()
+                parts
+                    .map(|it| round_time_ms(&it.copy))
+                    .max()
+                    .unwrap_or_default()
             }
         };
         for (restore, parts) in planned {
-            for part in parts.iter().filter(|it| round_of(&it.copy) != round_ms) {
+            for part in parts
+                .iter()
+                .filter(|it| round_time_ms(&it.copy) != round_ms)
+            {
                 warn_about_other_round(session, restore, part, round_ms);
             }
         }
@@ -215,7 +221,7 @@ impl<'a> Planner<'a, '_> {
         session: &mut Session<'_, '_>,
         restore: &mut Restore<'a>,
         directory: &Directory<'a>,
-        selection: &Selection,
+        selection: &RoundSelection,
     ) -> Outcome<Part<'a>> {
         let Directory {
             name,
@@ -224,7 +230,7 @@ impl<'a> Planner<'a, '_> {
         } = *directory;
         let chosen = selection
             .choose(copies, directory.allows_changes())
-            .map_err(|it| describe::refusal(session, name, copies, &it))?;
+            .map_err(|it| describe::no_copy_error(session, name, copies, &it))?;
         if chosen.is_dump && !job.runtime.backup.iter().any(|it| it.can_load_dump()) {
             return Err(CommandError::failure(format!(
                 "The backup of '{name}' is a dump, so its Backup needs `database`, or the `restore` that it had then."
@@ -233,7 +239,7 @@ impl<'a> Planner<'a, '_> {
         let mut copy = chosen.clone();
         // The size of a dump is quick to read, and reveals one that holds only an error message.
         if copy.is_dump {
-            restore.measure(session, job, std::slice::from_mut(&mut copy));
+            restore.fetch_sizes(session, job, std::slice::from_mut(&mut copy));
         }
         let (place, round) = (
             describe::directories(restore, &[name]),
@@ -272,7 +278,7 @@ fn warn_about_other_round(
     part: &Part<'_>,
     round_ms: i64,
 ) {
-    let own_ms = round_of(&part.copy);
+    let own_ms = round_time_ms(&part.copy);
     let [round, own] =
         [round_ms, own_ms].map(|it| describe::instant(it, &session.ctx.settings.zone));
     let distance = format::duration(Duration::from_millis(round_ms.abs_diff(own_ms)));

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 
 /// `NAME.before-TIME` for one directory, or `before-TIME` for all that were replaced from then on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Replaced<'a> {
+pub(super) struct ReplacedName<'a> {
     /// The name that it had.
     name: Option<&'a str>,
     /// `before-TIME`.
@@ -25,7 +25,7 @@ pub(super) struct Replaced<'a> {
     time_ms: i64,
 }
 
-impl<'a> Replaced<'a> {
+impl<'a> ReplacedName<'a> {
     fn parse(text: &'a str) -> Option<Self> {
         let name = text.rsplit_once(Incoming::REPLACED_INFIX).map(|it| it.0);
         let suffix = &text[name.map_or(0, |it| it.len() + 1)..];
@@ -76,7 +76,7 @@ impl<'a> Replaced<'a> {
             // The listing is ordered by name, so the first one of a directory is the earliest.
             for directory in scope.directories_of(owner) {
                 let instance = directory.instance;
-                let Some(found) = Replaced::of_directory(directory) else {
+                let Some(found) = ReplacedName::of_directory(directory) else {
                     continue;
                 };
                 let name = found.name.unwrap_or_default();
@@ -146,19 +146,19 @@ pub(super) fn print_undo(
     args: &DataRestore,
 ) {
     let mut restores = Vec::from_iter(done.iter().map(|(it, _)| it));
-    restores.retain(|it| scope.before(it).is_some_and(|it| !is_lost(it)));
+    restores.retain(|it| scope.previous_directory(it).is_some_and(|it| !is_lost(it)));
     let Some(first) = restores.first() else {
         return;
     };
     let time = session.ctx.time();
-    let deadline = time.now() + timeouts::DATA_SURVEY;
+    let deadline = time.now() + timeouts::REPLACED_DATA_REPORT;
     let earliest = loop {
         let listed = data_directories(session, &first.owner.key.cluster, ListData::default())
             .unwrap_or_default();
         let found = Vec::from_iter(
             restores
                 .iter()
-                .filter_map(|it| earliest_new(scope, it, &listed)),
+                .filter_map(|it| first_replaced_suffix(scope, it, &listed)),
         );
         // An empty directory is not set aside, so some may never appear.
         if found.len() == restores.len() || time.now() >= deadline {
@@ -177,7 +177,7 @@ pub(super) fn print_undo(
 }
 
 /// Returns `before-TIME` of the first directory among `listed` that a restore has set aside.
-fn earliest_new<'l>(
+fn first_replaced_suffix<'l>(
     scope: &Scope,
     restore: &Restore<'_>,
     listed: &'l [DataStatus],
@@ -194,6 +194,6 @@ fn earliest_new<'l>(
     let replaced = listed
         .iter()
         .filter(is_new)
-        .filter_map(Replaced::of_directory);
+        .filter_map(ReplacedName::of_directory);
     replaced.map(|it| it.suffix).min()
 }

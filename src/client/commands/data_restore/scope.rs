@@ -1,7 +1,7 @@
 //! Selects the directories to restore.
 
 use super::jobs::{self, Job};
-use super::replaced::Replaced;
+use super::replaced::ReplacedName;
 use super::tasks::Restore;
 use crate::args::{DataRestore, DataTarget};
 use crate::commands::remove::jobs_of_file;
@@ -77,7 +77,7 @@ impl Scope {
     }
 
     /// Returns a directory that the instance of a restore had before it.
-    pub(super) fn before(&self, restore: &Restore<'_>) -> Option<&DataStatus> {
+    pub(super) fn previous_directory(&self, restore: &Restore<'_>) -> Option<&DataStatus> {
         self.directories_of(restore.owner)
             .find(|it| it.instance == restore.request.instance)
     }
@@ -280,7 +280,7 @@ fn resolve(
 ) -> Outcome<(ClusterJob, Option<Vec<Job>>)> {
     let deployed = name.resolve(session);
     // A directory that was set aside needs no backup.
-    if Replaced::of(args).is_some() {
+    if ReplacedName::of(args).is_some() {
         return Ok((deployed?, None));
     }
     if let Ok(key) = &deployed

@@ -107,7 +107,7 @@ pub(super) fn no_backup(
 }
 
 /// Returns why the directories `found` of the job `source` cannot be copied for `owner`.
-fn obstacle(
+fn why_not_copyable(
     scope: &Scope,
     owner: &Job,
     source: &JobKey,
@@ -172,7 +172,7 @@ pub(super) fn plan_copies<'s>(
         if found.is_empty() && !planned.is_empty() {
             continue;
         }
-        if let Some(reason) = obstacle(scope, owner, &source, &found, args) {
+        if let Some(reason) = why_not_copyable(scope, owner, &source, &found, args) {
             session
                 .ctx
                 .print(&format!("Using the backups of {source}, because {reason}."));

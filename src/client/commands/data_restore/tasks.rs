@@ -141,7 +141,7 @@ impl Restore<'_> {
     }
 
     /// Adds the sizes that older versions of restic do not record. The list is useful without them too.
-    pub(super) fn measure(
+    pub(super) fn fetch_sizes(
         &mut self,
         session: &mut Session<'_, '_>,
         job: &Job,

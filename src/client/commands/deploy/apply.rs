@@ -166,7 +166,7 @@ impl<'a> Rollout<'a> {
             // More instances may be the cure for the failures, which take a moment to end.
             let is_new = step.action != Action::Scale;
             if is_new && step.job.job["update_config"]["watch_traffic"] != false {
-                restarts::require_answers(session, &step.key)?;
+                restarts::require_successful_requests(session, &step.key)?;
             }
         }
         Ok(())

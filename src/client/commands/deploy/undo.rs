@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The scheduler's decision on each job.
-pub(in crate::commands) type Undone = Vec<(ClusterJob, UndoneJob)>;
+pub(in crate::commands) type UndoDecisions = Vec<(ClusterJob, UndoneJob)>;
 
 /// Whether a job goes back when another job of its deploy fails.
 pub(super) fn is_together(step: &Step) -> bool {
@@ -29,7 +29,7 @@ pub(in crate::commands) fn request(
     session: &mut Session<'_, '_>,
     keys: &[&ClusterJob],
     args: &UndoDeploy,
-) -> Outcome<(Undone, String)> {
+) -> Outcome<(UndoDecisions, String)> {
     let (mut undone, mut advice) = (Vec::new(), String::new());
     let mut keys = keys.to_vec();
     keys.sort_by_key(|it| &it.cluster);
@@ -151,7 +151,7 @@ fn roll_back_update(
 
 fn await_decisions(
     session: &mut Session<'_, '_>,
-    decisions: Undone,
+    decisions: UndoDecisions,
     failed: &ClusterJob,
     timeout: Duration,
 ) -> (Vec<ClusterJob>, String) {

@@ -29,7 +29,7 @@ pub(super) fn stopped() -> Vec<Problem> {
 }
 
 /// Reports this host's agent if it is installed but not running. That is a problem only if the cluster has no other.
-pub(super) fn unused_agent() -> Option<Problem> {
+pub(super) fn stopped_agent() -> Option<Problem> {
     if !Path::new(AGENT_STARTUP_SCRIPT).exists() || is_running(AGENT) {
         return None;
     }

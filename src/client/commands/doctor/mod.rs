@@ -62,7 +62,7 @@ pub(crate) fn doctor(session: &mut Session<'_, '_>, args: &Doctor) -> Outcome {
     }
     let no_agent = Some(ProblemKind::NoAgent.name());
     if notes.iter().any(|it| it.kind.as_deref() == no_agent) && !is_stopped(daemons::AGENT) {
-        problems.extend(daemons::unused_agent());
+        problems.extend(daemons::stopped_agent());
     }
     problems.extend(found);
     problems.extend(configs.iter().flat_map(configuration::problems));

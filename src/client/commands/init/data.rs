@@ -8,8 +8,9 @@ use aurora_model::is_identifier;
 use std::path::Path;
 
 /// A quoted path, or a SQLite URL with one.
-const STRING: &str = r#"['"](sqlite(?:\+\w+)?:(?:///?)?|file:)?([\w./-]*)(?:\?[\w=&]*)?['"]"#;
-const DATABASE: &str = r"\w\.(db3?|sqlite3?)$";
+const QUOTED_PATH_PATTERN: &str =
+    r#"['"](sqlite(?:\+\w+)?:(?:///?)?|file:)?([\w./-]*)(?:\?[\w=&]*)?['"]"#;
+const SQLITE_FILE_PATTERN: &str = r"\w\.(db3?|sqlite3?)$";
 
 /// Decides on the shape, and completes the data of separate jobs.
 pub(super) fn add(project: &mut Project, tree: &Tree) {
@@ -52,7 +53,7 @@ pub(super) fn values_of(name: &str, configuration: &str) -> Vec<String> {
 /// Returns the path in the project that an expression such as `BASE_DIR / 'var' / 'a.db'` builds.
 fn path_in(expression: &str, url_base: &str) -> Option<String> {
     let mut path = String::new();
-    for string in regex(STRING).captures_iter(expression) {
+    for string in regex(QUOTED_PATH_PATTERN).captures_iter(expression) {
         let name = &string[2];
         if name.starts_with('/') {
             return None;
@@ -71,8 +72,8 @@ fn path_in(expression: &str, url_base: &str) -> Option<String> {
 
 /// Declares the SQLite database that a setting has as its value, unless production uses a server.
 pub(super) fn declare_database(project: &mut Project, expression: &str) {
-    let path =
-        path_in(expression, project.sqlite_url_base).filter(|it| regex(DATABASE).is_match(it));
+    let path = path_in(expression, project.sqlite_url_base)
+        .filter(|it| regex(SQLITE_FILE_PATTERN).is_match(it));
     if let Some(path) = path.filter(|_| !project.has_database_server) {
         declare(project, &path);
         project.knows_databases = true;

@@ -12,13 +12,13 @@ use std::path::Path;
 
 pub(super) const FILE: &str = ".auroraignore";
 /// Credentials, and dependencies that were installed for this machine. Not every project has a `.gitignore`.
-const ALWAYS: [&str; 6] = [".env", ".env.*", "*.env", ".venv", "/venv", "node_modules"];
+const ALWAYS_EXCLUDED: [&str; 6] = [".env", ".env.*", "*.env", ".venv", "/venv", "node_modules"];
 const LOCK_FILES: &str =
     "Gemfile.lock composer.lock package-lock.json pnpm-lock.yaml poetry.lock uv.lock yarn.lock";
 
 /// Adds the missing patterns to the file. Notes what the user needs to know about the upload.
 pub(super) fn write(project: &mut Project, tree: &Tree) -> io::Result<()> {
-    let mut excluded = Vec::from(ALWAYS.map(str::to_owned));
+    let mut excluded = Vec::from(ALWAYS_EXCLUDED.map(str::to_owned));
     let databases = BTreeSet::from_iter(tree.databases().map(String::as_str));
     let (directories, files): (Vec<_>, Vec<_>) = project
         .data
@@ -34,7 +34,7 @@ pub(super) fn write(project: &mut Project, tree: &Tree) -> io::Result<()> {
         excluded.extend(SQLITE_JOURNALS.map(|it| pattern(path) + it));
     }
     // These are exceptions from the patterns above.
-    let mut restored =
+    let mut reincluded =
         BTreeSet::from_iter(tree.committed.iter().filter(|it| is_env_file(it)).cloned());
     // Only Git can tell local uploads from the project's own files.
     for directory in directories
@@ -45,14 +45,14 @@ pub(super) fn write(project: &mut Project, tree: &Tree) -> io::Result<()> {
         // No exception applies below an excluded directory.
         let below = if placeholders.is_empty() { "" } else { "/**" };
         excluded.push(pattern(directory.trim_end_matches('/')) + below);
-        restored.extend(placeholders);
+        reincluded.extend(placeholders);
     }
     // The build was written for the lock files that exist here, even for one that is not committed.
     let locks = LOCK_FILES.split(' ');
     let locks = locks
         .filter(|it| is_file(it) && !tree.committed.contains(*it) && mentions(".gitignore", it));
-    restored.extend(locks.map(str::to_owned));
-    let exceptions = restored.iter().map(|it| format!("!{}", pattern(it)));
+    reincluded.extend(locks.map(str::to_owned));
+    let exceptions = reincluded.iter().map(|it| format!("!{}", pattern(it)));
     let added = prepend(excluded.into_iter().chain(exceptions).collect())?;
 
     let describe = |heading: &str, paths: Vec<&str>| {

@@ -13,7 +13,7 @@ const INSTALL_SCRIPTS: [&str; 3] = ["preinstall", "install", "postinstall"];
 const PREPARE_SCRIPTS: [&str; 3] = ["prepublish", "prepare", "dependencies"];
 /// Packages whose install scripts only provide their own binaries or print a message. `@prisma/client` is not one:
 /// its script reads the project's schema.
-const SELF_CONTAINED: &str = "@nestjs/core @parcel/watcher @prisma/engines @scarf/scarf @sentry/cli \
+const SELF_CONTAINED_PACKAGES: &str = "@nestjs/core @parcel/watcher @prisma/engines @scarf/scarf @sentry/cli \
      @swc/core @tailwindcss/oxide argon2 bcrypt better-sqlite3 bufferutil canvas core-js core-js-pure es5-ext \
      esbuild prisma protobufjs sharp sqlite3 unrs-resolver utf-8-validate workerd";
 
@@ -65,7 +65,7 @@ fn is_self_contained(lock: &Value) -> bool {
         // Optional dependencies are native add-ons.
         locked["hasInstallScript"] != true
             || locked["optional"] == true
-            || SELF_CONTAINED.split(' ').any(|it| it == name)
+            || SELF_CONTAINED_PACKAGES.split(' ').any(|it| it == name)
     };
     let packages = lock["packages"].as_object();
     packages.is_some_and(|it| it.iter().all(is_harmless))

@@ -11,10 +11,10 @@ const KEPT_WORKDIR: &str = "      # The next line keeps the working directory an
       data=Data('site', '.'),
 ";
 /// Without it, a service with data is not rolled back for its requests.
-const WATCH: &str =
+const WATCH_CONFIG: &str =
     "      update_config=UpdateConfig(switch=True),  # Failed requests roll a release back.\n";
 /// A thread must take the empty connection to close it. The application sees no request, and logs nothing.
-const RESTART_IF_HUNG: &str = r#"# With threads, Gunicorn never times out a request. This restarts it once all threads have hung for a minute.
+const GUNICORN_HEALTH_CHECK: &str = r#"# With threads, Gunicorn never times out a request. This restarts it once all threads have hung for a minute.
 ping = """python3 -c "import socket; s = socket.create_connection(('localhost', $PORT)); s.shutdown(1); s.recv(1)" """
 responds = HealthCheckConfig(health_checker=HealthCheckerConfig(shell=ShellHealthChecker(shell_command=ping)),
                              initial_interval_secs=120, timeout_secs=10, max_consecutive_failures=2)
@@ -65,7 +65,7 @@ pub(super) fn job_file(
     text += ")\n\n";
     text += &data(project, jobs);
     if jobs.iter().any(|job| has_threads(project, job)) {
-        text += RESTART_IF_HUNG;
+        text += GUNICORN_HEALTH_CHECK;
     }
     text.extend(project.all_notes().map(|note| format!("# {note}\n")));
     text += "jobs = [\n";
@@ -85,7 +85,7 @@ pub(super) fn job_file(
             fields += ",\n      health_check_config=responds";
         }
         if project.keeps_workdir {
-            let watch = if job.port.is_some() { WATCH } else { "" };
+            let watch = if job.port.is_some() { WATCH_CONFIG } else { "" };
             text += &format!("  app({fields},\n{KEPT_WORKDIR}{watch}  ),\n");
         } else {
             text += &format!("  app({fields}),\n");

@@ -127,7 +127,7 @@ fn scalars<'j>(job: &'j mut Value, list: &str) -> impl Iterator<Item = &'j mut V
     list.into_iter().flatten().filter(|it| is_scalar(it))
 }
 
-fn structs<'j>(job: &'j mut Value, list: &str) -> impl Iterator<Item = &'j mut Value> {
+fn struct_items<'j>(job: &'j mut Value, list: &str) -> impl Iterator<Item = &'j mut Value> {
     let list = job.get_mut(list).and_then(Value::as_array_mut);
     list.into_iter().flatten().filter(|it| it.is_object())
 }
@@ -136,7 +136,7 @@ fn structs<'j>(job: &'j mut Value, list: &str) -> impl Iterator<Item = &'j mut V
 fn expand_items(job: &mut Value, edition: Edition) {
     scalars(job, "files").for_each(|it| *it = json!({"path": it}));
     scalars(job, "data").for_each(|it| *it = json!({"name": it}));
-    for data in structs(job, "data") {
+    for data in struct_items(job, "data") {
         if let Some(path) = data.pointer_mut("/backup/paths").filter(|it| is_scalar(it)) {
             *path = json!([path]);
         }
@@ -155,7 +155,8 @@ fn expand_items(job: &mut Value, edition: Edition) {
         apply_port_defaults(port, is_fixed, speaks_http);
     }
     if edition.has_defaults_for_port_named_http {
-        for port in structs(job, "expose").filter(|it| it["name"] == "http" && it["http"] != false)
+        for port in
+            struct_items(job, "expose").filter(|it| it["name"] == "http" && it["http"] != false)
         {
             apply_port_defaults(port, is_fixed, speaks_http);
         }
@@ -175,7 +176,7 @@ fn apply_port_defaults(port: &mut Value, is_fixed: bool, speaks_http: bool) {
 fn apply_upload_defaults(job: &mut Value) {
     set_default(job, "clean_upload", true);
     // The other items are secrets.
-    for upload in structs(job, "files").filter(|it| !it["path"].is_null()) {
+    for upload in struct_items(job, "files").filter(|it| !it["path"].is_null()) {
         set_default(upload, "gitignore", true);
     }
 }

@@ -87,7 +87,7 @@ pub(crate) fn await_crash(
 ) -> Outcome<()> {
     let mut waiter = Waiter::new(session, Pace::Fixed(timeouts::WATCH_POLL_INTERVAL), true);
     while session.ctx.time().now() < deadline
-        && !has(&names::status(session, key)?, JobProblemKind::CrashLoop)
+        && !has_problem(&names::status(session, key)?, JobProblemKind::CrashLoop)
     {
         waiter.show(session, &format!("{}: watching", key.job.name()));
         waiter.pause(session);
@@ -105,15 +105,15 @@ pub(crate) fn require_working(
     use JobProblemKind::{CrashLoop, Unready};
     const STATE: &str = "It had passed its own watch, but failed before the deploy ended.";
     let mut status = names::status(session, key)?;
-    if has(&status, CrashLoop) {
+    if has_problem(&status, CrashLoop) {
         await_stable(session, key, timeout, STATE)?;
         status = names::status(session, key)?;
     }
     // Its check may need a database that has just been deployed.
-    let deadline = session.ctx.time().now() + timeouts::READY_AGAIN;
+    let deadline = session.ctx.time().now() + timeouts::READINESS_RECOVERY;
     let mut waiter = Waiter::new(session, Pace::Fixed(timeouts::WATCH_POLL_INTERVAL), true);
-    while is_in(&status, JobCondition::Down)
-        && has(&status, Unready)
+    while has_condition(&status, JobCondition::Down)
+        && has_problem(&status, Unready)
         && session.ctx.time().now() < deadline
     {
         waiter.show(session, &format!("{}: not ready", key.job.name()));
@@ -125,7 +125,7 @@ pub(crate) fn require_working(
         JobCondition::NeverReady,
         JobCondition::Down,
     ];
-    if !broken.iter().any(|it| is_in(&status, *it)) {
+    if !broken.iter().any(|it| has_condition(&status, *it)) {
         return Ok(());
     }
     // A host that is unreachable says nothing about the new version.
@@ -141,7 +141,10 @@ pub(crate) fn require_working(
 }
 
 /// Fails if the new version of a service fails its requests. That is no reason for a rollback after its watch.
-pub(crate) fn require_answers(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
+pub(crate) fn require_successful_requests(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+) -> Outcome<()> {
     let problems = names::status(session, key)?.problems;
     let Some(problem) = problems
         .iter()
@@ -171,11 +174,11 @@ pub(crate) fn check_domain(session: &mut Session<'_, '_>, key: &ClusterJob) -> O
     Ok(())
 }
 
-fn is_in(status: &JobStatus, condition: JobCondition) -> bool {
+fn has_condition(status: &JobStatus, condition: JobCondition) -> bool {
     status.health.as_deref() == Some(condition.name())
 }
 
-fn has(status: &JobStatus, kind: JobProblemKind) -> bool {
+fn has_problem(status: &JobStatus, kind: JobProblemKind) -> bool {
     status.problems.iter().any(|it| it.kind == Some(kind))
 }
 
@@ -183,7 +186,7 @@ fn has(status: &JobStatus, kind: JobProblemKind) -> bool {
 /// on every start takes several runs to count as a crash loop.
 pub(crate) fn require_healthy(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
     let status = names::status(session, key)?;
-    if is_in(&status, JobCondition::Healthy) || has_only_external_problems(&status) {
+    if has_condition(&status, JobCondition::Healthy) || has_only_external_problems(&status) {
         return Ok(());
     }
     Err(CommandError::failure(format!(
