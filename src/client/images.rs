@@ -47,11 +47,11 @@ pub(crate) fn registry_options(cluster: &Cluster) -> Result<RegistryOptions, Str
     Ok(options)
 }
 
-/// Why a tag has no digest.
+/// Why an image tag could not be resolved to a digest.
 pub(crate) struct ResolveError {
     /// The cause and a remedy.
     pub message: String,
-    /// Whether the registry has answered that the tag does not exist.
+    /// Whether the registry has reported that the tag does not exist.
     pub is_missing: bool,
 }
 
@@ -68,7 +68,7 @@ impl From<String> for ResolveError {
 ///
 /// # Errors
 ///
-/// Fails if neither this client nor the scheduler can resolve it.
+/// Fails if neither this client nor the scheduler can resolve the tag.
 pub(crate) fn digest(
     session: &mut Session<'_, '_>,
     cluster: &str,

@@ -114,7 +114,7 @@ pub(crate) fn read_env_file(path: &str) -> Result<aurora_env_file::EnvFile, Stri
         .map_err(|error| error.to_string())
 }
 
-/// Whether the job sets this variable of a `.env` file, or it describes the developer's machine.
+/// Whether a variable of a `.env` file is set by the job itself, or describes the developer's machine.
 pub(crate) fn is_reserved(name: &str) -> bool {
     ["HOME", "NODE_ENV", "PATH", "PORT"].contains(&name)
 }

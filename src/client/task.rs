@@ -36,12 +36,12 @@ pub(crate) fn runtime_of(task: &ScheduledTask) -> Option<&api::RuntimeConfig> {
     config_of(task)?.runtime.as_ref()
 }
 
-/// Returns a job's runtime settings as they are sent.
+/// Returns a job's runtime settings in the API's wire format.
 pub(crate) fn wire_runtime(job: &JobConfiguration) -> Option<&api::RuntimeConfig> {
     job.task_config.as_ref()?.runtime.as_ref()
 }
 
-/// Converts the runtime settings of a task. They are empty if a newer scheduler has sent values that are unknown here.
+/// Converts the runtime settings of a task. The result is empty if a newer scheduler has sent unknown values.
 pub(crate) fn runtime(config: &TaskConfig) -> RuntimeConfig {
     runtime_config(config.runtime.as_ref()).unwrap_or_default()
 }

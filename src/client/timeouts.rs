@@ -18,7 +18,7 @@ pub(crate) const CALL_RETRY: Duration = Duration::from_secs(600);
 /// Time to keep retrying a scheduler that has never responded. A restart takes less, and retrying does not fix a wrong
 /// address.
 pub(crate) const FIRST_CONTACT: Duration = Duration::from_secs(120);
-/// A restart that the command has caused is reported only if it takes longer.
+/// A scheduler restart that the command itself has caused is reported only if it takes longer than this.
 pub(crate) const EXPECTED_RESTART: Duration = Duration::from_secs(30);
 /// Delays between attempts; the last one repeats.
 pub(crate) const CALL_RETRY_DELAYS: [Duration; 3] = [

@@ -65,7 +65,8 @@ fn label(directory: &DataStatus) -> String {
     format!("'{name}' of {job}/{}", directory.instance)
 }
 
-/// Starts backup jobs. Those of one role and environment start as a round, if the scheduler `has_rounds`.
+/// Starts backup jobs. If the scheduler `has_rounds`, the jobs of one role and environment start as one round, which is
+/// a set of backups that are restored together.
 pub(super) fn start_round(
     session: &mut Session<'_, '_>,
     jobs: &[ClusterJob],

@@ -48,7 +48,7 @@ fn revert_job(session: &mut Session<'_, '_>, name: &str, args: &JobRevert) -> Ou
             None
         }
         Err(error) if args.dry_run => return Err(error),
-        // Usually, the revert reports the same error. But a user may have the permission for it alone.
+        // The revert usually fails with the same error, but a user may have permission to revert and not to plan.
         Err(error) => Some(error.message),
     };
     if args.dry_run {
@@ -141,7 +141,7 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
     require_none_skipped(&uncertain)
 }
 
-/// Fails with the commands for the services that keep the version of the deploy.
+/// Fails if any services were not reverted, and lists the commands that revert them.
 fn require_none_skipped(skipped: &[&ClusterJob]) -> Outcome {
     if skipped.is_empty() {
         return Ok(Exit::Ok);
@@ -155,7 +155,7 @@ fn require_none_skipped(skipped: &[&ClusterJob]) -> Outcome {
     Err(CommandError::failure(message))
 }
 
-/// Waits for the reverts of a file's jobs. Unless the scheduler `has_started` them, it starts one after the other.
+/// Waits for the reverts of a file's jobs. First starts each revert in turn, unless the scheduler `has_started` them.
 fn complete(
     session: &mut Session<'_, '_>,
     mut decisions: UndoDecisions,
@@ -183,7 +183,7 @@ fn revertible_kind(found: &GetJobVersionsResult) -> Option<Kind> {
     is_revertible.then(|| Kind::of(config))
 }
 
-/// Below feature level 8, a job's earlier version is certain only if it directly precedes that of the deploy.
+/// Below feature level 8, the version to revert to is certain only if it directly precedes the deployed version.
 fn is_earlier_version_certain(found: &GetJobVersionsResult) -> bool {
     found.previous_good_version == Some(found.current_version - 1)
 }
@@ -204,7 +204,7 @@ fn decide_in_client(found: &GetJobVersionsResult) -> UndoneJob {
     }
 }
 
-/// Names the jobs that stay as they are, and drops them from `decisions`.
+/// Prints the jobs that will not be reverted, and removes them from `decisions`.
 fn report_unreverted(session: &mut Session<'_, '_>, decisions: &mut UndoDecisions) {
     let mut left = Vec::new();
     for (key, decision) in decisions.iter() {
@@ -219,7 +219,7 @@ fn report_unreverted(session: &mut Session<'_, '_>, decisions: &mut UndoDecision
     decisions.retain(|it| it.1.obstacle.is_none());
 }
 
-/// Shows the plan, and provides the builds of its versions, which a host may have removed or never had.
+/// Shows the plan, and provides the builds of the target versions, which a host may have removed or never had.
 fn prepare(session: &mut Session<'_, '_>, steps: &mut [Step], args: &JobRevert) -> Outcome<()> {
     image_users::plan(session, steps);
     session.ctx.report("jobs", render::json(steps, &[]));
@@ -249,7 +249,7 @@ fn prepare(session: &mut Session<'_, '_>, steps: &mut [Step], args: &JobRevert) 
     Ok(())
 }
 
-/// Reverts one job. Returns its update, if it needs one.
+/// Reverts one job. Returns the key of the job update, if the revert needs an update.
 fn start(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
@@ -263,7 +263,8 @@ fn start(
     }
 }
 
-/// Waits until all updates serve, and then for their watches. The failure of one does not stop the others.
+/// Waits until all updated jobs serve traffic, and then until their watch periods end. A failed update does not stop
+/// the wait for the other updates.
 fn await_updates(
     session: &mut Session<'_, '_>,
     decisions: &UndoDecisions,

@@ -218,7 +218,7 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
     Ok(Exit::Ok)
 }
 
-/// Warns if every user of this host can read the file at `path`, or the one behind stdin for `-`.
+/// Warns if every user of this host can read the file at `path`. For `-`, checks the file that stdin reads from.
 fn warn_if_readable(session: &mut Session<'_, '_>, path: &str) {
     let path = if path == "-" { "/proc/self/fd/0" } else { path };
     let Ok(real) = std::fs::canonicalize(path) else {
@@ -252,8 +252,8 @@ fn read_variables(path: &str, prefix: Option<&str>) -> Result<aurora_env_file::E
     Ok(file)
 }
 
-/// Returns the names of the variables that would change a secret that a job uses. A prefix claims unused ones too: two
-/// projects of one name may both import before either is deployed.
+/// Returns the names of the variables that would change a secret that a job uses. With a prefix, unused secrets also
+/// conflict: two projects with the same name may both import secrets before either is deployed.
 fn conflicts(
     session: &mut Session<'_, '_>,
     cluster: &str,
@@ -282,7 +282,7 @@ fn conflicts(
     Ok(names)
 }
 
-/// Returns the secrets of a role and environment that a job uses, or all of them.
+/// Returns the names of the secrets of a role and environment. Omits unused secrets unless `includes_unused` is set.
 fn stored_names(
     session: &mut Session<'_, '_>,
     cluster: &str,

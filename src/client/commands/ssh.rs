@@ -27,7 +27,8 @@ const SLAVE_ROOT: &str = "/var/lib/mesos";
 const PACKAGED_ROOT: &str = "/var/lib/aurora/agent";
 /// Directory name of a task's most recent run.
 const SLAVE_RUN: &str = "latest";
-/// The remote shell's exit status if it cannot enter the task's directory. Commands are unlikely to use it.
+/// The remote shell's exit status if it cannot enter the task's directory. Commands are unlikely to exit with this
+/// code.
 const NO_SANDBOX_EXIT_CODE: i32 = 199;
 
 /// A running task and its location.
@@ -48,9 +49,9 @@ struct SandboxLocations {
     configured_root: Option<String>,
     /// The quoted work directories that agents have reported, by agent ID.
     reported_roots: BTreeMap<String, String>,
-    /// The path below a task's directory of runs.
+    /// The path to enter, relative to a task's `runs` directory.
     run: String,
-    /// Whether that is the executor's directory instead of the sandbox.
+    /// Whether to enter the executor's directory instead of the sandbox.
     in_executor: bool,
 }
 
@@ -65,7 +66,7 @@ impl SandboxLocations {
         if !in_executor {
             run += "/sandbox";
         }
-        // Upstream's scheduler lacks the call, and an anonymous user may not make it.
+        // Ignore errors: upstream's scheduler lacks `listHosts`, and an anonymous user may not call it.
         let request = Request::ListHosts(Box::default());
         let hosts: Option<ListHostsResult> = session.query(name, &request).ok().flatten();
         let mut reported_roots = BTreeMap::new();
@@ -87,7 +88,7 @@ impl SandboxLocations {
         })
     }
 
-    /// Returns [`SshTarget::enter`]. A task's ID is unique, so a wrong root matches nothing.
+    /// Returns the shell command for [`SshTarget::enter`]. Task IDs are unique, so a wrong root matches no directory.
     fn enter(&self, task: &str, agent: Option<&String>, config: Option<&TaskConfig>) -> String {
         let mut run = self.run.clone();
         if let Some(Ok(config)) = config.map(aurora_thrift::convert::task_config)
@@ -106,7 +107,7 @@ impl SandboxLocations {
         let first = self.configured_root.as_ref().or(reported);
         let first = directory(first.map_or(SLAVE_ROOT, String::as_str));
         let second = directory(reported.map_or(PACKAGED_ROOT, String::as_str));
-        // The login shell may not be a POSIX one. zsh and csh give up at a pattern without a match, which is safe too.
+        // The login shell may not be a POSIX shell. zsh and csh abort at a glob without a match, which is also safe.
         format!("test -d {first} && cd {first} || cd {second} || exit {NO_SANDBOX_EXIT_CODE}")
     }
 }
@@ -192,7 +193,7 @@ fn missing(program: &str, error: &std::io::Error) -> CommandError {
     CommandError::failure(message)
 }
 
-/// Runs a command in each task's directory. As in upstream, its failures do not affect the exit status.
+/// Runs a command in each task's directory. As in upstream, a failing command does not affect aurora's exit status.
 pub(crate) fn run(session: &mut Session<'_, '_>, args: &TaskRun) -> Outcome {
     if args.cmd.is_empty() {
         return Err(CommandError::usage(
@@ -447,7 +448,7 @@ fn directory(target: &SshTarget, options: &[String]) -> Outcome<String> {
         return Ok(stdout.lines().next_back().unwrap_or_default().to_owned());
     }
     if output.status.code() == Some(NO_SANDBOX_EXIT_CODE) {
-        // COMPAT: the status of a failed `cd`.
+        // COMPAT: exit with 1, the status of a failed `cd`.
         return Err(CommandError::new(
             Exit::Child(1),
             target.no_sandbox_message(),

@@ -98,7 +98,7 @@ impl Usage {
 #[derive(Debug)]
 pub(super) struct Part {
     pub(super) digest: String,
-    /// Its position in [`Archive::file`].
+    /// The part's byte offset in [`Archive::file`].
     pub(super) offset: u64,
     pub(super) size: u64,
 }
@@ -159,7 +159,7 @@ impl Archive {
         })
     }
 
-    /// Visits the packed entries. A directory is visited once for each part that has it.
+    /// Visits the packed entries. A directory is visited once for each part that contains the directory.
     pub(super) fn read(
         &self,
         mut visit: impl FnMut(&mut tar::Entry<'_, &File>) -> io::Result<()>,
@@ -182,7 +182,7 @@ impl Archive {
         Ok(listing)
     }
 
-    /// The references to it in a job's configuration.
+    /// The references to this archive in a job's configuration, one for each part.
     pub(super) fn bundles(&self) -> impl Iterator<Item = Bundle> {
         self.parts.iter().map(|part| Bundle {
             path: Some(self.path.clone()),
@@ -205,7 +205,7 @@ fn header(kind: EntryType, mode: u32, size: u64) -> Header {
     header
 }
 
-/// Ends the current part, and starts one with the directories above `first`.
+/// Ends the current part, and starts a new part with the parent directories of `first`.
 fn begin_part(builder: &mut Builder<BufWriter<HashingWriter>>, first: &Path) -> io::Result<()> {
     let writer = builder.get_mut();
     writer.write_all(&END_OF_ARCHIVE)?;

@@ -1,4 +1,4 @@
-//! Asks Git what it ignores in a checkout. All paths are absolute, and have no symlinks.
+//! Runs Git to find the ignored paths of a checkout. All paths are absolute, and have no symlinks.
 
 use super::credentials::{git, git_output};
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// Whether a directory is the top of a checkout. In a submodule or a worktree, `.git` is a file.
+/// Whether a directory is the root of a Git checkout. In a submodule or a worktree, `.git` is a file.
 pub(super) fn is_root(directory: &Path) -> bool {
     let git = directory.join(".git");
     git.is_file() || git.join("HEAD").exists()
@@ -16,7 +16,7 @@ pub(super) fn is_in_checkout(directory: &Path) -> bool {
     directory.ancestors().any(is_root)
 }
 
-/// Whether the rules of the checkout around a directory ignore it, even if it has tracked files.
+/// Whether the enclosing checkout's ignore rules match a directory, even if the directory has tracked files.
 pub(super) fn ignores_directory(directory: &Path) -> bool {
     let Some(parent) = directory.parent().filter(|_| !is_root(directory)) else {
         return false;
@@ -24,12 +24,12 @@ pub(super) fn ignores_directory(directory: &Path) -> bool {
     let mut git = git(parent);
     git.args(["check-ignore", "--quiet", "--no-index"])
         .arg(directory);
-    // If Git fails, so does `ignored_paths`, which says why.
+    // If Git fails here, `ignored_paths` also fails, and reports the cause.
     git.status().is_ok_and(|it| it.success())
 }
 
-/// Returns the outermost paths in a directory that Git ignores and does not track. Other checkouts in it are skipped.
-/// `extra_patterns` are patterns that it ignores as well.
+/// Returns the outermost paths in a directory that Git ignores and does not track. Nested checkouts are skipped. Git
+/// also ignores the `extra_patterns`.
 pub(super) fn ignored_paths(
     directory: &Path,
     extra_patterns: &[&str],
@@ -56,7 +56,8 @@ pub(super) fn ignored_paths(
     })?;
     let names = output.split(|it| *it == 0).filter(|it| !it.is_empty());
     let mut paths = BTreeSet::from_iter(names.map(|it| directory.join(OsStr::from_bytes(it))));
-    // Git also lists a directory that is not ignored itself, if all its contents are. `.auroraignore` may restore some.
+    // Git also lists a directory that is not ignored itself, if all its contents are. Drop such directories, because
+    // `.auroraignore` may re-include some of the contents.
     let parents = Vec::from_iter(paths.iter().filter_map(|it| Some(it.parent()?.to_owned())));
     for parent in parents {
         paths.remove(&parent);

@@ -1,4 +1,4 @@
-//! The uploads of edition 3: what Git decides, and their parts.
+//! Tests the uploads of edition 3: the files that Git excludes, and the splitting into parts.
 
 use super::tests::directory;
 use super::*;
@@ -93,7 +93,7 @@ fn named_directory_is_uploaded_although_it_is_ignored() {
         "git init -q; git add -f out/dist/robots",
     ] {
         for pattern in ["dist", "/out/", "**/dist/*"] {
-            // With a tracked file, that pattern is the choice of single files.
+            // If the directory has a tracked file, a pattern that ends in `*` excludes single files, not the directory.
             if !has_git() || init.contains("add") && pattern.ends_with('*') {
                 continue;
             }

@@ -55,7 +55,7 @@ pub(super) fn is_dependency(path: &Path) -> bool {
         .any(|part| DEPENDENCIES.iter().any(|it| part == *it))
 }
 
-/// Asks Git, or without it the `.gitignore` files of the project in the directory `base`.
+/// Whether Git ignores `path`. If Git is unavailable or fails, uses the `.gitignore` files of the project in `base`.
 pub(crate) fn is_git_ignored(base: &Path, path: &Path) -> bool {
     is_ignored(path).unwrap_or_else(|| is_in_gitignore(base, path))
 }
@@ -86,7 +86,8 @@ pub(super) fn only_locally_ignored(directory: &Path) -> BTreeSet<String> {
     let shared = list("--exclude-per-directory=.gitignore");
     let all = list("--exclude-standard");
     let mut paths = &all - &shared;
-    // Git also lists a directory that is not ignored itself, if all its present contents are. Those follow it.
+    // Git also lists a directory that is not ignored itself, if all its contents are. The contents then follow the
+    // directory in sorted order.
     let next_of = |path: &String| all.range::<String, _>(path..).nth(1);
     paths.retain(|it| !it.ends_with('/') || !next_of(it).is_some_and(|next| next.starts_with(it)));
     // Git prints `./` if the directory itself is ignored.
@@ -99,7 +100,7 @@ pub(crate) fn git_paths(directory: &Path, arguments: &[&str]) -> BTreeSet<String
     try_git_paths(directory, arguments).unwrap_or_default()
 }
 
-/// Returns the files in a directory that Git tracks, including those of submodules, or the reason why that is unknown.
+/// Returns the files in a directory that Git tracks, including files in submodules. Fails with Git's error.
 pub(super) fn tracked_files(directory: &Path) -> Result<BTreeSet<String>, String> {
     let real = directory.canonicalize().unwrap_or_default();
     if repository_of(&real).is_none() {
@@ -115,7 +116,7 @@ fn try_git_paths(directory: &Path, arguments: &[&str]) -> Result<BTreeSet<String
     Ok(paths.map(str::to_owned).collect())
 }
 
-/// Runs Git. The error is the first line of its complaint.
+/// Runs Git. The error is the first line of Git's stderr.
 pub(super) fn git_output(directory: &Path, arguments: &[&str]) -> Result<Vec<u8>, String> {
     let output = git(directory)
         .args(arguments)

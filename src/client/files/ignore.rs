@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// The name of an ignore file.
 pub(super) const FILE_NAME: &str = ".auroraignore";
 
-/// What a build installs for itself.
+/// The dependency directories that a build creates itself.
 pub(super) const DEPENDENCIES: [&str; 2] = ["node_modules", ".venv"];
 
 /// The patterns of one ignore file.
@@ -21,7 +21,7 @@ pub(super) struct IgnoreFile {
 
 struct Pattern {
     regex: Regex,
-    /// A text that every match contains. Searching for it is much faster than the regular expression.
+    /// A substring of every match. A substring search is much faster than the regular expression.
     required: String,
     /// The part before the first wildcard, if the pattern matches whole paths instead of names.
     anchor: Option<String>,

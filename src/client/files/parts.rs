@@ -1,7 +1,7 @@
-//! Chooses where a large upload is cut into parts, so that an edit sends only one of them again.
+//! Chooses where a large upload is split into parts, so that only one part is uploaded again after an edit.
 //!
-//! The cuts are at the files whose paths have the lowest hashes. They depend neither on contents nor on earlier
-//! deploys, and a new or removed file moves at most one of them.
+//! The split points are the files whose paths have the lowest hashes. They depend neither on contents nor on earlier
+//! deploys, and a new or removed file moves at most one split point.
 
 use aurora_base::sha256::Sha256;
 use aurora_model::Bundle;
@@ -9,12 +9,12 @@ use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// Smaller uploads stay whole.
+/// Uploads up to this size are not split.
 const SPLIT_THRESHOLD_BYTES: u64 = 16 << 20;
 /// A file of this size gets a part of its own if possible, so that it is not sent again with its neighbors.
 const LARGE_FILE_BYTES: u64 = 4 << 20;
 
-/// The order of preference.
+/// A place where the upload can be split. Split points that sort lower are preferred.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct SplitPoint {
     is_between_small_files: bool,
@@ -23,7 +23,7 @@ struct SplitPoint {
     path: PathBuf,
 }
 
-/// The best cuts among the files so far.
+/// The preferred split points among the files seen so far.
 #[derive(Debug, Default)]
 pub(super) struct SplitPoints {
     best: BTreeSet<SplitPoint>,
@@ -31,7 +31,7 @@ pub(super) struct SplitPoints {
 }
 
 impl SplitPoints {
-    /// Considers a cut before the next file of the upload.
+    /// Considers a split point before the next file of the upload.
     pub(super) fn add_file(&mut self, path: &Path, size: u64) {
         let Some(previous_size) = self.previous_size.replace(size) else {
             return;

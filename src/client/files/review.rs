@@ -95,7 +95,7 @@ enum Node {
 pub(super) struct Contents {
     nodes: Vec<(PathBuf, Node)>,
     hazards: BTreeMap<Hazard, Vec<String>>,
-    /// The warning about files that the archive lacks.
+    /// The warning about files that Git tracks, but that `.gitignore` keeps out of the archive.
     omission: Option<String>,
 }
 
@@ -122,7 +122,8 @@ impl Contents {
             let node = if entry.header().entry_type().is_file() {
                 head.clear();
                 entry.take(HEAD_BYTES).read_to_end(&mut head)?;
-                // Decoding a binary file is slow. The header of a database ends with its first NUL.
+                // Stop after the first NUL, because decoding a binary file is slow. SQLite's magic string ends with
+                // that NUL.
                 let nul = head.iter().position(|it| *it == 0);
                 head.truncate(nul.map_or(head.len(), |at| at + 1));
                 let is_executable = entry.header().mode()? & 0o100 != 0;
@@ -211,7 +212,7 @@ impl Contents {
     }
 }
 
-/// A committed database is taken for reference data.
+/// Whether a file is a SQLite database that Git ignores. A committed database is assumed to be reference data.
 fn is_local_database(tree: &Tree, source: &Path, head: &str) -> bool {
     is_sqlite(head.as_bytes())
         && !credentials::is_dependency(source)

@@ -5,12 +5,12 @@ use super::ignore::{self, IgnoreFile};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// What the ignore files say about an entry.
+/// Whether the ignore files include an entry in the upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Inclusion {
     Included,
     Excluded,
-    /// A directory that Git ignores, from which `.auroraignore` brings something back.
+    /// A directory that Git ignores, but in which `.auroraignore` re-includes some paths.
     Partial,
 }
 
@@ -19,14 +19,15 @@ pub(super) enum Inclusion {
 pub(super) struct Selection {
     /// `.auroraignore` files and defaults, which take precedence over Git's.
     own: Vec<IgnoreFile>,
-    /// `None` unless `.gitignore` files apply. They match local paths, because a source can be anywhere.
+    /// The `.gitignore` files, or `None` if they do not apply. They match local paths, because a source can be
+    /// anywhere.
     git: Option<Vec<IgnoreFile>>,
-    /// Set if Git itself decides in a checkout. It has an item for each directory, with the ignored paths for those at
-    /// which Git was asked.
+    /// Set if Git itself is run to find the ignored paths of checkouts. Has an item for each entered directory, which
+    /// holds the ignored paths if Git was run in that directory.
     checkouts: Option<Vec<Option<BTreeSet<PathBuf>>>>,
-    /// Patterns that count as Git's, so that they do not apply to tracked files.
+    /// Additional patterns that are treated like Git's own, so that they do not apply to tracked files.
     extra_patterns: &'static [&'static str],
-    /// Left out, unless `.auroraignore` brings it back.
+    /// The job file, which is excluded unless `.auroraignore` re-includes it.
     job_file: Option<PathBuf>,
     /// The source of the upload, as given and without symlinks.
     source: PathBuf,
@@ -49,7 +50,7 @@ impl Selection {
         Ok(())
     }
 
-    /// Lets Git decide instead of these files, wherever the upload is in a checkout.
+    /// Runs Git instead of reading `.gitignore` files, for the parts of the upload that are in a checkout.
     pub(super) fn delegate_to_git(&mut self, omits_dependencies: bool) -> Result<(), String> {
         if omits_dependencies {
             self.extra_patterns = &ignore::DEPENDENCIES;
@@ -58,7 +59,8 @@ impl Selection {
                 .push(IgnoreFile::dependencies());
         }
         let source = &self.real_source;
-        // `enter` asks at the top of a checkout. One that ignores the whole source says nothing about its contents.
+        // `enter` runs Git at the root of a checkout. If a checkout ignores the whole source, its rules do not apply to
+        // the source's contents.
         let is_below_root =
             source.is_dir() && !checkout::is_root(source) && checkout::is_in_checkout(source);
         let mut checkouts = Vec::new();
@@ -69,7 +71,7 @@ impl Selection {
         Ok(())
     }
 
-    /// Whether Git decides on the source itself.
+    /// Whether the upload's source is in a checkout whose ignore rules apply.
     pub(super) fn is_in_checkout(&self) -> bool {
         self.checkouts.iter().any(|it| !it.is_empty()) || checkout::is_root(&self.real_source)
     }
@@ -84,7 +86,7 @@ impl Selection {
         self.own.push(file);
     }
 
-    /// Adds the files of `directory`, which patterns know as `name`.
+    /// Adds the ignore files of `directory`. `name` is the directory's path as `.auroraignore` patterns match it.
     pub(super) fn enter(&mut self, directory: &Path, name: &Path) -> Result<(), String> {
         self.own.push(IgnoreFile::load(directory, name)?);
         let real = self.real(directory);
@@ -109,7 +111,7 @@ impl Selection {
         }
     }
 
-    /// Decides on an entry of a directory, on which the decision was `parent`.
+    /// Decides whether a directory entry is uploaded. `parent` is the decision for the containing directory.
     pub(super) fn choose(
         &self,
         source: &Path,
@@ -138,7 +140,7 @@ impl Selection {
 
     fn is_git_ignored(&self, real: &Path, is_directory: bool) -> bool {
         let mut answers = self.checkouts.iter().flatten().flatten();
-        // Git lists nothing below an ignored directory, which `.auroraignore` may have brought back.
+        // Git lists nothing below an ignored directory, but `.auroraignore` may have re-included that directory.
         if let Some(innermost) = answers.next_back()
             && !real.ancestors().skip(1).any(|it| innermost.contains(it))
         {
@@ -155,15 +157,15 @@ pub(super) fn is_in_gitignore(base: &Path, source: &Path) -> bool {
     git_files_above(base, &real).is_ok_and(|(_, is_ignored)| is_ignored)
 }
 
-/// Returns the top of the Git checkout that contains a path without symlinks.
+/// Returns the root of the Git checkout that contains `path`, which must have no symlinks.
 pub(super) fn repository_of(path: &Path) -> Option<&Path> {
     path.ancestors().find(|it| it.join(".git").exists())
 }
 
-/// Returns the `.gitignore` files above a path without symlinks, and whether they ignore it.
+/// Returns the `.gitignore` files above `path`, and whether they ignore `path`, which must have no symlinks.
 fn git_files_above(base: &Path, path: &Path) -> Result<(Vec<IgnoreFile>, bool), String> {
     let repository = repository_of(path);
-    // An export has no `.git`.
+    // An exported source tree has no `.git`, so fall back to the job file's directory.
     let base = base.canonicalize().unwrap_or_default();
     let top = repository.unwrap_or(&base);
     let (mut files, mut is_ignored) = (Vec::new(), false);
@@ -172,7 +174,8 @@ fn git_files_above(base: &Path, path: &Path) -> Result<(Vec<IgnoreFile>, bool), 
         let (child, directory) = (pair[0], pair[1]);
         files.push(IgnoreFile::load_git(directory, directory)?);
         if ignore::excludes(&files, child, child.is_dir()) == Some(true) {
-            // These files say nothing about its contents, as those of a repository for the home directory do not.
+            // Rules that ignore a whole directory do not apply to its contents. For example, a repository in the home
+            // directory may ignore every project.
             files.clear();
             is_ignored = true;
         }

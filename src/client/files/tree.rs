@@ -31,11 +31,11 @@ pub(super) struct Tree {
     excluded: Vec<PathBuf>,
     /// Whether locally installed dependencies are left out, because they would mix with those of the build.
     pub omits_dependencies: bool,
-    /// Whether what Git ignores is left out.
+    /// Whether the files that Git ignores are left out.
     pub uses_gitignore: bool,
-    /// Whether a large tree is cut into parts.
+    /// Whether a large tree is split into several archives.
     pub has_parts: bool,
-    /// Set by `clean_upload`. It has no symlinks in its directories.
+    /// The job file to leave out, set by `clean_upload`. The directories in this path are not symlinks.
     job_file: Option<PathBuf>,
     /// If set, the only sandbox paths that are visited.
     only: Option<BTreeSet<PathBuf>>,
@@ -115,12 +115,13 @@ impl Tree {
         Ok(self)
     }
 
-    /// Applies `clean_upload`: leaves out the job file, and lets Git itself decide in a checkout.
+    /// Applies `clean_upload`: leaves out the job file, and runs Git to find the ignored files of a checkout.
     pub(super) fn cleaned(mut self, job_file: &Path) -> Result<Self, String> {
         let base = self.base.canonicalize().map_err(at(&self.base))?;
         self.job_file = Some(base.join(job_file.file_name().unwrap_or_default()));
         let source = self.source.canonicalize().map_err(at(&self.source))?;
-        // Whoever names an ignored directory wants its contents. That does not hold for the project as a whole.
+        // A job that names an ignored directory explicitly gets its contents, unless the directory contains the job
+        // file.
         if self.uses_gitignore && source.is_dir() && !base.starts_with(&source) {
             let is_ignored = if checkout::is_in_checkout(&source) {
                 checkout::ignores_directory(&source)
@@ -136,7 +137,7 @@ impl Tree {
         self.job_file.is_some()
     }
 
-    /// Whether it has more than placeholders, which are all that a pattern such as `dist/*` leaves.
+    /// Whether the tree has files other than placeholders such as `.gitkeep`, which are all that `dist/*` would leave.
     fn has_files(&self) -> Result<bool, String> {
         let mut has_files = false;
         let walked = self.walk(&mut |entry| {
@@ -212,7 +213,8 @@ impl Tree {
                 visit,
             );
         }
-        // Git has no empty directories, so a directory waits for its first file. A checkout then uploads the same.
+        // Git does not track empty directories, so visit a directory only when its first file is found. Every checkout
+        // then produces the same upload.
         let mut waiting: Vec<(PathBuf, PathBuf, Metadata)> = Vec::new();
         let mut visit_nonempty = |entry: &Entry<'_>| {
             waiting.retain(|it| entry.target.starts_with(&it.1));

@@ -23,7 +23,7 @@ const COMMON_NAMES: &str = ".aurora api app aurora backend client conf config de
                                   infra job jobs main ops prod production server service site src web \
                             cron db dev staging test worker";
 
-/// Whether a name does not tell its project from others.
+/// Whether a name is too common to identify a project.
 pub(crate) fn is_common_name(name: &OsStr) -> bool {
     COMMON_NAMES.split(' ').any(|it| it == name)
 }
@@ -32,7 +32,7 @@ pub(crate) fn is_common_name(name: &OsStr) -> bool {
 pub(crate) struct Application {
     pub name: String,
     pub is_explicit: bool,
-    /// Whether another project may well derive the same name.
+    /// Whether another project is likely to derive the same application name.
     is_ambiguous: bool,
     omits_keys: bool,
     has_default_environment: bool,
@@ -48,7 +48,7 @@ pub(crate) struct Leftover {
     pub is_prunable: bool,
     /// Whether the user lacks the permission to remove it.
     pub is_protected: bool,
-    /// What visitors lose with its removal, if that is planned.
+    /// The public access that ends when the job is removed. Empty unless the removal is planned.
     pub major_changes: Vec<String>,
 }
 
@@ -148,8 +148,8 @@ impl Application {
         Ok(leftovers)
     }
 
-    /// If this file is a copy for staging that leaves some jobs in production by default, returns its copy of `absent`,
-    /// a deployed job of the application that the file does not have.
+    /// If this file is a copy for staging that leaves some jobs in production by default, returns the staging job that
+    /// corresponds to `absent`. `absent` is a deployed job of the application that the file does not have.
     fn staging_copy_of(&self, absent: &JobKey) -> Option<&JobKey> {
         if !self.has_default_environment || absent.environment() != DEFAULT_ENVIRONMENT {
             return None;
@@ -158,7 +158,7 @@ impl Application {
         self.jobs.iter().find(is_copy)
     }
 
-    /// A copy for staging does not list production's jobs, so it must not prune them.
+    /// A staging copy of a job file does not list production's jobs, so its deploy must not prune those jobs.
     fn protect_production_jobs(&self, leftovers: &mut [Leftover]) {
         let has_copy = |leftover: &Leftover| self.staging_copy_of(&leftover.key.job).is_some();
         if !leftovers.iter().any(has_copy) {
@@ -169,7 +169,7 @@ impl Application {
         }
     }
 
-    /// Rejects a copy for staging that would change a job in production, such as the database.
+    /// Rejects a staging copy of a job file that would change a job in production, such as the database.
     pub(crate) fn check_environment(&self, steps: &[Step], leftovers: &[Leftover]) -> Outcome<()> {
         for leftover in leftovers {
             let absent = &leftover.key.job;
@@ -239,7 +239,7 @@ impl Application {
     }
 }
 
-/// Returns the name of the file's directory, if that is part of an implicit name.
+/// Returns the name of the file's directory, if the default application name includes the directory.
 fn directory_name(file: &JobFile) -> Option<OsString> {
     let real = file
         .path()

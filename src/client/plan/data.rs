@@ -79,7 +79,7 @@ pub(crate) fn plan(
     }
 }
 
-/// Returns the warning for a cron job that works in the directory of a service, and lacks that one's build.
+/// Returns the warning for a cron job that runs in a service's working directory, but lacks the service's build.
 fn missing_build_warning(step: &Step, steps: &[Step]) -> Option<String> {
     let owner = step.runtime.kept_workdir()?.of.as_ref()?;
     let service = steps
@@ -153,7 +153,8 @@ fn owners(
     found
 }
 
-/// Describes each directory whose name another job of the deploy declares too, and returns whether it is new.
+/// Describes each data directory whose name another job of the deploy also declares. The flag is set for new
+/// directories.
 fn same_names(step: &Step, steps: &[Step]) -> Vec<(bool, String)> {
     let before = declared_before(step);
     let describe = |name: &str| {

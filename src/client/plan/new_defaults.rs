@@ -1,4 +1,4 @@
-//! Tells what the program meets when a job gets the fields that are the defaults of a newer edition.
+//! Describes what changes for a job's program when the job gets the defaults of a newer edition.
 
 use crate::jobfile::has_image;
 use aurora_model::{RuntimeConfig, workdir};
@@ -15,7 +15,7 @@ pub(super) fn notes(old: &RuntimeConfig, new: &RuntimeConfig, job: &Value) -> Ve
             notes.push(note.to_owned());
         }
     }
-    // Older editions do not set the field, and have changed a port only as the user wrote.
+    // Older editions do not set `clean_workdir`, and change a port only if the user has edited the port.
     if !job["clean_workdir"].is_null() && !old.has_clean_workdir {
         notes.extend(port_note(old, new));
     }

@@ -28,8 +28,8 @@ pub(crate) fn warn_about_files(
     )
 }
 
-/// Warns if a service that has just started has an open port, a database that it would lose, or conflicts with its
-/// release. Its other files are not from users yet.
+/// Warns if a service that has just started has an open port, a database that it would lose, or files that conflict
+/// with its release. Other files are not reported, because users have not written any yet.
 pub(crate) fn warn_about_new_service(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
@@ -44,7 +44,7 @@ pub(crate) fn warn_about_new_service(
 
 /// Names the files of a kept working directory that do not have the version of the release that was just applied.
 pub(crate) fn warn_about_conflicts(session: &mut Session<'_, '_>, key: &ClusterJob) {
-    // The command has succeeded, and `aurora doctor` has the same note.
+    // Ignore errors: the command has succeeded, and `aurora doctor` shows the same note.
     drop(inspect(session, key, Vec::new(), &[CONFLICT_NOTE]));
 }
 
@@ -83,7 +83,7 @@ pub(super) fn warn(
     Ok(())
 }
 
-/// Warns if a part of a cluster would not follow these steps: a second copy of it, or a host without an agent.
+/// Warns if these steps would not reach part of a cluster: a second copy of the cluster, or a host without an agent.
 pub(crate) fn warn_about_clusters(session: &mut Session<'_, '_>, steps: &[Step]) {
     let changes = Vec::from_iter(steps.iter().filter(|it| it.action.is_change()));
     let mut ports = changes.iter().flat_map(|it| &it.runtime.expose);
@@ -93,12 +93,12 @@ pub(crate) fn warn_about_clusters(session: &mut Session<'_, '_>, steps: &[Step])
         if !clusters.insert(&key.cluster) {
             continue;
         }
-        // Naming a job spares the hosts a measurement of all their tasks.
+        // Name a job, so that the hosts need not measure all their tasks.
         let request = Request::GetProblems(Box::new(GetProblems {
             job: Some(convert::job_key(&key.job)),
             ..GetProblems::default()
         }));
-        // A scheduler before 0.5.0 lacks the call.
+        // A scheduler before 0.5.0 lacks `getProblems`.
         let found = session.query(&key.cluster, &request).ok().flatten();
         let found: GetProblemsResult = found.unwrap_or_default();
         for problem in found.problems.into_iter().chain(found.notes) {

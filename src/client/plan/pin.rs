@@ -60,7 +60,7 @@ pub(crate) fn pin_all(
                 }
                 // Dropping the digest would restart an unchanged job.
                 let outcome = match deployed.filter(|(tagged, _)| *tagged == name) {
-                    // A pipeline checks the file before it has pushed the image.
+                    // A dry run only warns, because a CI pipeline may check the job file before pushing the image.
                     _ if is_unusable => "can be updated only once that image is pushed".to_owned(),
                     Some((_, digest)) => {
                         pin(&mut job.config, digest);
@@ -105,8 +105,8 @@ fn deployed_image(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<Op
     })
 }
 
-/// Whether a tag that its registry lacks cannot work, and would only stop the running task: the job's `deployed` name
-/// and digest come from the same repository, and no engine could have the image already.
+/// Whether deploying a tag that the registry lacks would only stop the running task. This holds if the `deployed` image
+/// name and digest come from the same repository, and no container engine could have the image already.
 fn is_unusable_tag(
     config: &JobConfiguration,
     image: &Reference,

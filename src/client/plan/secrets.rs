@@ -1,5 +1,5 @@
-//! Warns when an application starts to use a secret of another one. Many projects have a `DATABASE_URL`.
-//! Also warns about a secret that was imported for it, and that none of its jobs gets.
+//! Warns when an application starts to use another application's secret. Many projects have a `DATABASE_URL`. Also
+//! warns about a secret that was imported for the application, but that no job uses.
 
 use super::application::Application;
 use super::current::versions;
@@ -58,7 +58,8 @@ fn list(session: &mut Session<'_, '_>, step: &Step) -> Vec<SecretSummary> {
         .unwrap_or_default()
 }
 
-/// A password that is added to the env file after `aurora init` would otherwise protect nothing.
+/// Warns about imported secrets that no job uses. Otherwise a password that is added to the env file after `aurora
+/// init` would silently have no effect.
 fn warn_about_unused(session: &mut Session<'_, '_>, application: &Application, steps: &mut [Step]) {
     let has_all_jobs = steps.len() >= application.jobs.len();
     let Some(first) = steps
@@ -98,7 +99,7 @@ fn warn_about_unused(session: &mut Session<'_, '_>, application: &Application, s
 }
 
 fn secret_names(step: &Step) -> BTreeSet<String> {
-    // The applications of a role are meant to share a repository.
+    // Skip backup jobs: the applications of a role are meant to share a backup repository and its secret.
     if step.runtime.backup.is_some() {
         return BTreeSet::new();
     }
@@ -106,7 +107,7 @@ fn secret_names(step: &Step) -> BTreeSet<String> {
     secrets.map(|it| it.name.clone()).collect()
 }
 
-/// Returns an application that uses the secret, unless this one already does.
+/// Returns another application that uses the secret, unless `application` already uses the secret too.
 fn other_owner(
     session: &mut Session<'_, '_>,
     cluster: &str,
@@ -123,7 +124,7 @@ fn other_owner(
         let found = versions(session, &ClusterJob { cluster, job });
         owners.extend(found.ok().flatten().and_then(|it| it.application?.name));
     }
-    // A job that the file no longer has, such as a renamed one, still belongs to the application.
+    // A job that the file no longer has, such as a renamed job, still belongs to the application.
     if owners.contains(&application.name) {
         return None;
     }

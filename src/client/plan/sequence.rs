@@ -4,7 +4,7 @@ use super::current::current_version;
 use super::step::Step;
 use crate::task::job_runtime;
 
-/// Moves each job that gives up a domain behind the job that gets it, so that the domain is served throughout.
+/// Orders each job that loses a domain after the job that gains the domain, so that the domain is served throughout.
 pub(crate) fn order_domain_moves(steps: &mut [Step]) {
     for at in 0..steps.len() {
         let rest = &mut steps[at..];
@@ -36,7 +36,8 @@ fn new_domain_owner<'s>(step: &Step, others: &'s [Step]) -> Option<&'s str> {
     Some(found.key.job.name())
 }
 
-/// Gives each step the names of the changes that are still to come. Unchanged jobs are recorded before all of them.
+/// Gives each step the names of the changed jobs that are still to be deployed. Unchanged jobs are recorded before any
+/// change is applied.
 pub(crate) fn list_remaining(steps: &mut [Step]) {
     for at in 0..steps.len() {
         let first = if steps[at].action.is_change() { at } else { 0 };

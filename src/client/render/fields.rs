@@ -59,7 +59,8 @@ pub(crate) fn differences(old: &TaskConfig, new: &TaskConfig) -> Vec<Difference>
     compare(&old_api, &new_api)
 }
 
-/// Names a plain build like the first of the other side's steps, so that `build_once` is a single difference.
+/// Renames `build.*` to `build[0].*` if the other configuration has build steps, so that a change of `build_once` shows
+/// as a single difference.
 fn rename_build(plain: &mut Value, other: &mut Value) {
     if let Value::Object(fields) = plain
         && fields.contains_key("build.command")

@@ -1,4 +1,4 @@
-//! Finds out who listens on a TCP port of this host.
+//! Finds the users and processes that listen on a TCP port of this host.
 
 use aurora_net::os::ISOLATED_GID;
 use nix::unistd::geteuid;
@@ -12,7 +12,7 @@ pub(crate) struct Listener {
     inode: String,
 }
 
-/// Empty without `/proc`, as on macOS, so that no listener is trusted there.
+/// Returns the sockets that listen on `port`. Empty without `/proc`, as on macOS, so that no listener is trusted there.
 pub(crate) fn on_port(port: u16) -> Vec<Listener> {
     let (suffix, mut found) = (format!(":{port:04X}"), Vec::new());
     for table in ["/proc/net/tcp", "/proc/net/tcp6"]
@@ -36,8 +36,8 @@ pub(crate) fn on_port(port: u16) -> Vec<Listener> {
 }
 
 impl Listener {
-    /// Whether its user runs a confined task, and none of the user's other processes is seen to have the socket. A task
-    /// can hide its descriptors, so its own are no evidence.
+    /// Whether the socket's owner runs a confined task, and none of the owner's other processes is seen to hold the
+    /// socket. A task can hide its file descriptors, so the task's own descriptors are not checked.
     pub(super) fn may_belong_to_task(&self) -> bool {
         let mut has_task = false;
         for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -59,7 +59,7 @@ impl Listener {
         has_task
     }
 
-    /// Returns the directory in `/proc` of a process that has the socket. Only root sees those of other users.
+    /// Returns the `/proc` directory of a process that holds the socket. Only root can inspect other users' processes.
     pub(crate) fn process(&self) -> Option<PathBuf> {
         let entries = fs::read_dir("/proc").ok()?.flatten();
         let mut processes =
@@ -70,7 +70,8 @@ impl Listener {
     }
 
     fn is_confined(&self, status: &str) -> bool {
-        // A container has its own PID namespace. Those of root are mostly not tasks, and only root could check them.
+        // A container has its own PID namespace. Root's containers are mostly not tasks, and only root could check
+        // them.
         let is_container = self.uid == geteuid().as_raw() && numbers(status, "NSpid:").count() > 1;
         is_container || numbers(status, "Groups:").any(|it| it == ISOLATED_GID)
     }

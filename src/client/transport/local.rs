@@ -46,7 +46,8 @@ pub(crate) fn is_local(url: &str) -> bool {
     !local_addresses(url).is_empty()
 }
 
-/// Returns a local URL of the scheduler on `socket`, if the URL of its leader is `leader`. Both end with a slash.
+/// Returns a local URL of the scheduler on `socket`, if that scheduler's leader is at `leader`. Both URLs end with a
+/// slash.
 pub(crate) fn url_if_leader_is(leader: &str, socket: &Path) -> Option<String> {
     let config = super::http::config().timeout_global(Some(timeouts::FAILOVER));
     let response = Web::over(socket)
@@ -62,7 +63,7 @@ pub(crate) fn url_if_leader_is(leader: &str, socket: &Path) -> Option<String> {
     if is_local(own) {
         return Some(format!("{own}/"));
     }
-    // Behind NAT, the advertised address is not one of this host.
+    // Behind NAT, the advertised address does not belong to this host.
     let parts = UrlParts::split(own);
     Some(format!(
         "{}://localhost:{}/",
@@ -90,7 +91,8 @@ fn is_own(ip: IpAddr) -> bool {
 ///
 /// # Errors
 ///
-/// Nothing listens there, or a job, or a program of a user other than this one, root and the packaged scheduler's.
+/// Fails if nothing listens on the port, if a job does, or if the listener belongs to anyone but the current user, root
+/// or the packaged scheduler's user.
 pub(crate) fn check_port(url: &str, socket: &Path) -> Result<(), String> {
     // The certificate identifies the server.
     if url.starts_with("https://") {

@@ -93,7 +93,7 @@ pub struct BundleStatus {
 
 /// A request body that is streamed from a file.
 pub struct Upload<'a> {
-    /// The source, which each attempt reads from `offset`.
+    /// The file that contains the body. Each attempt reads from `offset`.
     pub file: &'a File,
     /// The position of the body in the file.
     pub offset: u64,

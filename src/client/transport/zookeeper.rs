@@ -56,8 +56,8 @@ pub(crate) fn find(location: &str) -> Result<String, String> {
     Ok(format!("{scheme}://{address}/"))
 }
 
-/// Returns the leader's URL. If this host's scheduler follows that leader, its URL comes first in a list, so that its
-/// socket identifies the Unix user.
+/// Returns the leader's URL. If this host's scheduler follows that leader, returns a list with the local scheduler's
+/// URL first, so that the local socket identifies the Unix user.
 pub(crate) fn find_schedulers(location: &str, settings: &Settings) -> Result<String, String> {
     let leader = find(location)?;
     Ok(

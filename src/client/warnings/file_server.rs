@@ -1,8 +1,8 @@
-//! Warns if a public job serves its whole working directory, and that has more than the release.
+//! Warns if a public job serves its whole working directory, and the directory also holds secrets, data or logs.
 
 use super::Job;
 
-/// Servers of the working directory that show hidden files, each with its options for another directory.
+/// File servers that serve the working directory, including hidden files, with their options for another directory.
 const SERVERS: [(&str, &[&str]); 4] = [
     ("-m http.server", &["-d", "--directory"]),
     ("busybox httpd", &["-h"]),

@@ -1,4 +1,4 @@
-//! Keeps a recovery from continuing half a deploy.
+//! Prevents a cluster restore from resuming a deploy that was only partly applied.
 
 use crate::commands::versions::{arguments, send};
 use crate::context::Context;
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub struct UnfinishedDeploys {
     pub applications: BTreeSet<String>,
-    /// Their batch jobs that were running.
+    /// The batch jobs of these applications that were running at the time of the backup.
     pub batch_jobs: Vec<JobKey>,
 }
 
@@ -28,7 +28,8 @@ impl UnfinishedDeploys {
         }
     }
 
-    /// A migration would run again without the rest of its deploy, and could break the old services.
+    /// Stops the batch jobs of unfinished deploys. Otherwise a migration would run again without the rest of its
+    /// deploy, and could break the old services.
     pub(super) fn stop_batch_jobs(
         &self,
         session: &mut Session<'_, '_>,

@@ -1,4 +1,4 @@
-//! Finds the programs that have taken the ports of a recovered cluster's jobs, as a newly installed package does.
+//! Finds programs, such as newly installed packages, that listen on ports which a restored cluster's jobs need.
 
 use crate::transport::listeners;
 use aurora_base::terminal::escape_line;
@@ -11,7 +11,7 @@ use std::path::Path;
 
 const UNIT_DIRECTORIES: [&str; 2] = ["/lib/systemd/system", "/usr/lib/systemd/system"];
 
-/// The ports of a host that jobs need, each with its address and a job.
+/// The host ports that jobs need, each with its bind address and the key of a job that uses the port.
 #[derive(Debug, Default)]
 pub struct NeededPorts(BTreeMap<u16, (Ipv4Addr, String)>);
 
@@ -33,7 +33,7 @@ impl NeededPorts {
         }
     }
 
-    /// Describes the ports that other programs have on this host, and how to free them. Empty if there are none.
+    /// Describes the needed ports that other programs use on this host, and how to free them. Empty without conflicts.
     pub fn conflicts(&self) -> Vec<String> {
         let (mut lines, mut units) = (Vec::new(), BTreeSet::new());
         for (port, (address, job)) in &self.0 {
@@ -47,7 +47,7 @@ impl NeededPorts {
             };
             let read = |name| fs::read_to_string(process.join(name)).unwrap_or_default();
             let (program, cgroups) = (read("comm"), read("cgroup"));
-            // An earlier attempt has started the forwarder, or the job itself.
+            // Not a conflict: an earlier restore attempt has started aurora's port forwarder, or the job itself.
             if program.starts_with("aurora") || cgroups.contains("/aurora") {
                 continue;
             }
@@ -77,8 +77,8 @@ impl NeededPorts {
     }
 }
 
-/// Returns the system's service that a `/proc/PID/cgroup` names. For an instance, such as `postgresql@15-main`, it adds
-/// the service that starts it at each boot.
+/// Returns the systemd service named in the contents of `/proc/PID/cgroup`. For a template instance, such as
+/// `postgresql@15-main`, also returns the parent service, which starts the instance at each boot.
 fn systemd_units(cgroups: &str) -> Vec<String> {
     let mut paths = cgroups
         .lines()

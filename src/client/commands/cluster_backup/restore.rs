@@ -102,7 +102,7 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
             "Cannot restore: this host has a cluster in use.",
         ));
     }
-    // Without this host's agent, the cluster has nowhere to move their tasks, or runs on Mesos.
+    // Without this host's agent, the cluster has nowhere to move the tasks of lost hosts, or runs on Mesos.
     if !args.rehearse && !connected_hosts.is_empty() {
         remove_lost_hosts(session, &cluster, args.yes)?;
     }
@@ -119,7 +119,7 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
     Ok(exit)
 }
 
-/// Like [`restore_services`], and says what is left to do.
+/// Calls [`restore_services`], and adds the user's next steps to any error.
 fn finish(
     session: &mut Session<'_, '_>,
     cluster: &str,
@@ -141,7 +141,7 @@ fn finish(
     })
 }
 
-/// Restores the data, and waits until the services answer.
+/// Restores the data, and waits until the services are ready.
 fn restore_services(
     session: &mut Session<'_, '_>,
     cluster: &str,
@@ -157,7 +157,7 @@ fn restore_services(
             return Ok(exit);
         }
     }
-    // Nothing is left that a repeat could continue, and a job may never fit on this host.
+    // Remove the marker before waiting: a rerun has nothing left to resume, and a job may never fit on this host.
     fs::remove_file(&prepared.marker).unwrap_or_default();
     commands::data_restore::await_recovery(session, cluster)?;
     Ok(Exit::Ok)
@@ -200,7 +200,7 @@ fn is_connected(host: &HostSummary) -> bool {
         .any(|it| it.connection == Some(AgentConnection::Connected))
 }
 
-/// Waits for this host's agent, and for those of the `expected` hosts. Returns the connected hosts.
+/// Waits until the agents of this host and of the `expected` hosts are connected. Returns the connected hosts.
 fn wait_for_agents(
     session: &mut Session<'_, '_>,
     cluster: &str,
@@ -224,7 +224,8 @@ fn wait_for_agents(
     Ok(BTreeSet::new())
 }
 
-/// Otherwise each task would wait for its host's timeout, and each host would stay a problem until it is removed.
+/// Removes the disconnected hosts, after confirmation. Otherwise their tasks would move only after the host timeout,
+/// and each host would be reported as a problem until it is removed.
 fn remove_lost_hosts(
     session: &mut Session<'_, '_>,
     cluster: &str,
@@ -245,7 +246,7 @@ fn remove_lost_hosts(
             return Ok(());
         }
     }
-    // Without any, this host may still have taken the name of a lost one.
+    // Send the request even if no host is disconnected: this host may have taken the name of a lost host.
     let request = Request::RemoveHost(Box::new(RemoveHost {
         is_after_restore: Some(true),
         lost_hosts: lost.clone(),

@@ -1,12 +1,13 @@
-//! Groups backups into rounds, and chooses each directory's copy.
+//! Groups an application's backups into rounds, which are sets of backups that were made together, and chooses the
+//! backup to restore for each directory.
 
 use aurora_restic::SavedCopy;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Backups without a round are assumed to belong together if they begin within this time.
+/// Backups without a recorded round are assumed to belong to the same round if they start within this time.
 const ROUND_WINDOW_MS: i64 = 3_600_000;
 
-/// The time of a copy's round.
+/// The time of the backup round that a copy belongs to, or the copy's own time if it has no round.
 pub(super) fn round_time_ms(copy: &SavedCopy) -> i64 {
     copy.round_ms.unwrap_or(copy.time_ms)
 }
@@ -16,8 +17,8 @@ fn seconds(time_ms: i64) -> i64 {
     time_ms / 1_000
 }
 
-/// Gives a round to the copies that were started one by one, or by an older release. `directories` has the copies of
-/// each directory of an application.
+/// Assigns a round to the backups that have none, because they were started individually or by an older release.
+/// `directories` has the backups of each directory of an application.
 pub(super) fn assign_rounds<'c>(directories: impl Iterator<Item = &'c mut Vec<SavedCopy>>) {
     let mut all = Vec::new();
     for (index, copies) in directories.enumerate() {
@@ -43,7 +44,8 @@ pub(super) fn assign_rounds<'c>(directories: impl Iterator<Item = &'c mut Vec<Sa
         is_open = true;
     }
     for round in rounds {
-        // Unlike an earlier time, that of the last copy selects the same copies for a part of the directories.
+        // Use the time of the round's last copy. Passed to `--at`, an earlier time could select other copies when only
+        // some of the directories are restored.
         let last = round.iter().map(|it| it.1.time_ms).max();
         for (_, copy) in round {
             copy.round_ms = last;
@@ -51,26 +53,26 @@ pub(super) fn assign_rounds<'c>(directories: impl Iterator<Item = &'c mut Vec<Sa
     }
 }
 
-/// The rounds that a restore may use.
+/// The backup rounds that a restore may use.
 #[derive(Debug)]
 pub(super) enum RoundSelection {
-    /// The user has passed the time of this round, or of one of its copies.
+    /// `--at` matches the time of this round, or of one of its copies.
     Round { round_ms: i64, is_of_pinned: bool },
-    /// The last one, except for these, which were not complete at the time that the user has passed.
+    /// The latest round, excluding the listed rounds, which were not complete at the time given with `--at`.
     Latest(BTreeSet<i64>),
 }
 
-/// Why a directory gets no copy.
+/// Why no backup can be chosen for a directory.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NoCopyReason<'c> {
-    /// It has none that is old enough.
+    /// All backups of the directory are later than the requested time.
     TooEarly,
-    /// Nothing tells which history is meant. These are the last copies of each.
+    /// The backups come from several histories, as after a restore. Holds the last copy of each history.
     AmbiguousHistory(Vec<&'c SavedCopy>),
 }
 
 impl RoundSelection {
-    /// `copies` are those of all directories of an application.
+    /// `copies` has the backups of all directories of an application.
     pub(super) fn new(copies: &[&SavedCopy], at: Option<i64>) -> Self {
         let Some(at) = at.map(seconds) else {
             return Self::Latest(BTreeSet::new());
@@ -92,7 +94,7 @@ impl RoundSelection {
         }
     }
 
-    /// Returns the copies of a directory that are not too late, oldest first.
+    /// Returns the copies of a directory that are not later than the selected round, oldest first.
     pub(super) fn candidates<'c>(&self, copies: &'c [SavedCopy]) -> Vec<&'c SavedCopy> {
         let is_early_enough = |copy: &&SavedCopy| match self {
             Self::Round { round_ms, .. } => round_time_ms(copy) <= *round_ms,
@@ -131,7 +133,8 @@ impl RoundSelection {
         let best = *best.ok_or(NoCopyReason::TooEarly)?;
         let last_of_each = BTreeMap::from_iter(candidates.iter().map(|it| (&it.series, *it)));
         let is_unambiguous = if best.is_of_pinned {
-            // A later copy may be of a restore that the cluster's own backup does not know, or that was undone.
+            // A later copy of another directory may come from a restore that was undone, or that is missing from the
+            // backup of the cluster's state.
             candidates.last().is_some_and(|it| it.is_of_pinned)
         } else {
             last_of_each.len() == 1
@@ -188,7 +191,7 @@ mod tests {
             for at in [None, Some(2 * DAY), Some(2 * DAY + 14), Some(3 * DAY)] {
                 assert_eq!(chosen(&directories, at), second_night, "{at:?}");
             }
-            // Nothing is taken from after the time, and so nothing from a round that was under way.
+            // No copy later than `--at` is chosen, nor any copy of a round that was in progress at that time.
             assert_eq!(
                 chosen(&directories, Some(2 * DAY + 7)),
                 [Some(DAY), Some(DAY + 14)]

@@ -1,4 +1,4 @@
-//! The text and the JSON for backups. `--at` accepts every time that they show.
+//! Formats backups as text and JSON. `--at` accepts every time in this output.
 
 use super::choice::{NoCopyReason, round_time_ms};
 use super::tasks::Restore;
@@ -24,7 +24,7 @@ pub(super) fn instant(time_ms: i64, zone: &TimeZone) -> String {
     at.strftime("%Y-%m-%dT%H:%M:%S").to_string()
 }
 
-/// Describes copies of one round, of which there is at least one.
+/// Describes the copies of one backup round. `copies` must not be empty.
 pub(super) fn round(session: &Session<'_, '_>, copies: &[&SavedCopy]) -> String {
     let start = Timestamp(round_time_ms(copies[0]));
     let at = instant(start.as_ms(), &session.ctx.settings.zone);
@@ -70,7 +70,7 @@ pub(super) fn to_json(restore: &Restore<'_>, name: &str, copy: &SavedCopy) -> Va
     })
 }
 
-/// Explains why the directory `name`, which has at least one copy, gets none.
+/// Explains why no backup was chosen for the directory `name`. `copies` must not be empty.
 pub(super) fn no_copy_error(
     session: &Session<'_, '_>,
     name: &str,
@@ -96,7 +96,7 @@ pub(super) fn no_copy_error(
     CommandError::failure(message)
 }
 
-/// The chosen backup may be of a directory that started empty after a loss.
+/// Points out other backups, because the chosen backup may be of a directory that started empty after a data loss.
 pub(super) fn mention_alternatives(
     session: &mut Session<'_, '_>,
     candidates: &[&SavedCopy],

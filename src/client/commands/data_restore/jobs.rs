@@ -48,7 +48,8 @@ impl Job {
         }
     }
 
-    /// Identifies its application. The jobs of an environment that have none count as one.
+    /// Identifies the job's application. Within an environment, all jobs without an application count as one
+    /// application.
     pub(super) fn application(&self) -> [&str; 3] {
         let job = &self.key.job;
         [
@@ -214,7 +215,7 @@ pub(super) fn start(
     }
     if failures.is_empty() {
         failures = await_services(session, jobs, is_awaited);
-        // The restore has not caused this, and has done its work.
+        // A port conflict is only a warning: the restore did not cause the conflict, and has succeeded.
         for conflict in port_conflicts(session, jobs) {
             session
                 .ctx
@@ -224,7 +225,7 @@ pub(super) fn start(
     failures
 }
 
-/// Waits until the services among `jobs` answer, as a deploy does. Returns the failures.
+/// Waits until the services among `jobs` are ready, as a deploy does. Returns the failures.
 pub(super) fn await_services(
     session: &mut Session<'_, '_>,
     jobs: &[&Job],
@@ -250,7 +251,7 @@ pub(super) fn port_conflicts(session: &mut Session<'_, '_>, jobs: &[&Job]) -> Ve
     conflicts
 }
 
-/// The start of an advised command, which needs the same privileges as this one.
+/// The prefix for a suggested command, which needs the same privileges as the current command.
 pub(super) fn sudo() -> &'static str {
     if std::env::var_os("SUDO_USER").is_some() {
         "sudo "
@@ -267,8 +268,8 @@ pub(super) fn start_commands(jobs: &[&Job]) -> String {
     Vec::from_iter(jobs.iter().map(|it| format!("aurora start {}", it.key))).join("; ")
 }
 
-/// After a return to an earlier backup, the next restore would bring back what the user has just rejected. `active` are
-/// the jobs that were started again.
+/// Backs up the restored data. Otherwise, after restoring an older backup, the next restore would bring back the data
+/// that the user has just replaced. `active` lists the jobs that were restarted.
 pub(super) fn back_up(
     session: &mut Session<'_, '_>,
     scope: &Scope,

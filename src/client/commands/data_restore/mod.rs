@@ -75,7 +75,7 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
             "--from needs feature level 8. Finish the upgrade with 'sudo aurora-log raise-level'.",
         ));
     }
-    // If the terminal closed halfway, the jobs would stay stopped, and nobody would be told.
+    // A SIGHUP during the restore would leave the jobs stopped, without any message to the user.
     block_hangup();
     let notice = InterruptNotice::install();
     let (planned, mut failures) = plan_all(session, &scope, args)?;
@@ -219,7 +219,8 @@ fn apply(
         let sources = parts.iter().map(|it| &it.job.key);
         with_verified_secret.extend(sources.filter(|it| !restore.with_old_secret.contains(it)));
     }
-    // ORDER: while the jobs are stopped, because the scheduler does not call a deploy unfinished while one is changing.
+    // ORDER: read the notes while the jobs are stopped, because the scheduler does not report a deploy as unfinished
+    // while a job is changing.
     let notes = Notes::read(session, &scope.deployed, &restored).unwrap_or_else(|error| {
         failures.push(error.message);
         Notes::default()
@@ -248,8 +249,9 @@ fn apply(
     failures
 }
 
-/// Replaces the directories, and returns the restores that have succeeded and the others. None is installed unless all
-/// could be filled, because the jobs must not start on half a round. After a disaster, they `are_independent` instead.
+/// Replaces the directories, and returns the successful and the failed restores. No directory is installed unless all
+/// could be filled, because the jobs must not start on part of a backup round. With `are_independent`, as in disaster
+/// recovery, each restore succeeds or fails separately.
 fn replace_all<'a>(
     session: &mut Session<'_, '_>,
     mut planned: Vec<Plan<'a>>,
@@ -286,7 +288,7 @@ fn replace_all<'a>(
     (done, failed)
 }
 
-/// Waits for all services of a recovered cluster, and fails with the causes if some do not answer.
+/// Waits for all services of a restored cluster, and fails with the causes if some do not become ready.
 pub(super) fn await_recovery(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<()> {
     let deployed = jobs::deployed(session, cluster, None)?;
     let active = Vec::from_iter(
@@ -296,7 +298,7 @@ pub(super) fn await_recovery(session: &mut Session<'_, '_>, cluster: &str) -> Ou
     );
     let notes = Notes::read(session, &deployed, &active)?;
     let readiness_failures = jobs::await_services(session, &active, |it| notes.can_answer(it));
-    // A database that nobody can reach is the cause of the other failures, so it comes first.
+    // List port conflicts first: an unreachable database causes the failures of other services.
     let failures = [jobs::port_conflicts(session, &active), readiness_failures].concat();
     if !failures.is_empty() {
         return Err(CommandError::failure(failures.join("\n")));

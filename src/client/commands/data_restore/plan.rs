@@ -17,9 +17,9 @@ use std::time::Duration;
 
 struct Directory<'a> {
     name: &'a String,
-    /// Its backup job.
+    /// The job that backs up this directory.
     job: &'a Job,
-    /// Oldest first.
+    /// The directory's backups, oldest first.
     copies: Vec<SavedCopy>,
 }
 
@@ -119,7 +119,7 @@ impl<'a> Planner<'a, '_> {
         })
     }
 
-    /// Prints a line for each round of an application.
+    /// Prints a line for each backup round of an application.
     fn list(&mut self, session: &mut Session<'_, '_>, mut instances: Vec<Instance<'a>>) {
         for Instance {
             restore,
@@ -166,7 +166,7 @@ impl<'a> Planner<'a, '_> {
         }
     }
 
-    /// Plans the restore of an application, and says which directories are not of its round.
+    /// Plans the restore of an application, and warns about directories whose backup is from another round.
     fn choose_round(
         &mut self,
         session: &mut Session<'_, '_>,
@@ -237,7 +237,7 @@ impl<'a> Planner<'a, '_> {
             )));
         }
         let mut copy = chosen.clone();
-        // The size of a dump is quick to read, and reveals one that holds only an error message.
+        // A dump's size is quick to read, and reveals a dump that holds only an error message.
         if copy.is_dump {
             restore.fetch_sizes(session, job, std::slice::from_mut(&mut copy));
         }

@@ -1,4 +1,4 @@
-//! The directories that restores have set aside, with which a restore is undone.
+//! Undoes a restore, using the previous directories that the restore has renamed to `NAME.before-TIME`.
 
 use super::Plan;
 use super::scope::{Scope, is_lost};
@@ -15,10 +15,11 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use std::collections::BTreeSet;
 
-/// `NAME.before-TIME` for one directory, or `before-TIME` for all that were replaced from then on.
+/// A name of replaced data: `NAME.before-TIME` for one directory, or `before-TIME` for all directories that were
+/// replaced at or after that time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplacedName<'a> {
-    /// The name that it had.
+    /// The directory's name before it was replaced.
     name: Option<&'a str>,
     /// `before-TIME`.
     suffix: &'a str,
@@ -53,7 +54,7 @@ impl<'a> ReplacedName<'a> {
         }
     }
 
-    /// Prints and returns a restore for each directory that returns.
+    /// Prints and returns a restore for each replaced directory that this name selects.
     pub(super) fn plan<'s>(
         &self,
         session: &mut Session<'_, '_>,
@@ -73,7 +74,7 @@ impl<'a> ReplacedName<'a> {
         let mut planned = Vec::new();
         for owner in scope.deployed.iter().filter(|it| scope.is_selected(it)) {
             let mut taken = BTreeSet::new();
-            // The listing is ordered by name, so the first one of a directory is the earliest.
+            // The listing is ordered by name, so the earliest replaced version of each directory comes first.
             for directory in scope.directories_of(owner) {
                 let instance = directory.instance;
                 let Some(found) = ReplacedName::of_directory(directory) else {
@@ -112,7 +113,7 @@ impl<'a> ReplacedName<'a> {
     }
 }
 
-/// Returns the words that name the same jobs as the command, for each command that is needed.
+/// Returns the arguments that select the restored jobs again, with one item for each undo command.
 fn targets(restores: &[&Restore<'_>], args: &DataRestore) -> BTreeSet<String> {
     if let Some(DataTarget::File(path)) = &args.target {
         let mut words = vec![path.clone()];
@@ -160,7 +161,7 @@ pub(super) fn print_undo(
                 .iter()
                 .filter_map(|it| first_replaced_suffix(scope, it, &listed)),
         );
-        // An empty directory is not set aside, so some may never appear.
+        // A restore does not keep an empty directory, so some `before-TIME` directories may never appear.
         if found.len() == restores.len() || time.now() >= deadline {
             break found.into_iter().min().map(str::to_owned);
         }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The cluster's side of a restore.
 pub(super) struct Scope {
-    /// The job that the user has named, or those of a job file. Empty for all jobs.
+    /// The job that the user has named, or the jobs of a job file. Empty for all jobs.
     pub(super) targets: Vec<ClusterJob>,
     pub(super) deployed: Vec<Job>,
     /// Replaces the deployed versions of the target and its backup jobs.
@@ -76,7 +76,7 @@ impl Scope {
         })
     }
 
-    /// Returns a directory that the instance of a restore had before it.
+    /// Returns a data directory that the restored instance had before the restore.
     pub(super) fn previous_directory(&self, restore: &Restore<'_>) -> Option<&DataStatus> {
         self.directories_of(restore.owner)
             .find(|it| it.instance == restore.request.instance)
@@ -272,14 +272,15 @@ pub(super) fn is_lost(directory: &DataStatus) -> bool {
     !directory.is_host_connected || directory.fault.is_some()
 }
 
-/// Returns the key of a job, and its jobs in a file if the deployed ones do not say how to restore it.
+/// Returns the key of a job. Also returns the jobs from the job file if the deployed jobs lack the backup
+/// configuration.
 fn resolve(
     session: &mut Session<'_, '_>,
     name: &JobName,
     args: &DataRestore,
 ) -> Outcome<(ClusterJob, Option<Vec<Job>>)> {
     let deployed = name.resolve(session);
-    // A directory that was set aside needs no backup.
+    // Restoring a `before-TIME` directory needs no backup configuration.
     if ReplacedName::of(args).is_some() {
         return Ok((deployed?, None));
     }
@@ -291,7 +292,7 @@ fn resolve(
     }
     match (jobs::from_file(session, name, args), deployed) {
         (Ok((key, jobs)), _) => Ok((key, Some(jobs))),
-        // Neither does the copy of another job's directory.
+        // Copying another job's directory needs no backup configuration.
         (Err(_), Ok(key)) if args.from.is_some() && args.file.is_none() => Ok((key, None)),
         (Err(error), _) => Err(error),
     }

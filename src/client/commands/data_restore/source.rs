@@ -33,8 +33,8 @@ fn parse_job(text: &str, owner: &JobKey, instance: i32) -> Outcome<(JobKey, i32)
     Ok((key.ok_or_else(invalid)?, number.map_or(instance, i32::from)))
 }
 
-/// Prefers the latest value of the repository's secret, which may be a correction. If that was never deployed, the
-/// backups may only be where the previous value leads.
+/// Lists backups with the latest value of the repository's secret, which may be a correction. Falls back to the
+/// deployed value: if the latest value was never deployed, only the previous repository may have backups.
 fn list(
     session: &mut Session<'_, '_>,
     scope: &Scope,
@@ -114,7 +114,7 @@ fn why_not_copyable(
     found: &[&DataStatus],
     args: &DataRestore,
 ) -> Option<String> {
-    // The environment is what keeps staging away from production's directories.
+    // Environments isolate data: staging must not access production's directories.
     if source.environment() != owner.key.job.environment() {
         return Some("it is in another environment".to_owned());
     }

@@ -28,9 +28,9 @@ pub(super) struct Restore<'a> {
     /// What all its requests have in common. The first task decides the host if the user has not.
     pub(super) request: StartRestore,
     pub(super) is_only_if_lost: bool,
-    /// Whether it restores something else than the latest backups, which the next restore would bring back.
+    /// Whether the restored data differs from the latest backups, which the next restore would bring back.
     pub(super) needs_backup: bool,
-    /// The backup jobs whose copies are only in the repository of their deployed secret.
+    /// The backup jobs that must use the deployed value of their secret, because the latest value finds no backups.
     pub(super) with_old_secret: Vec<ClusterJob>,
     pub(super) is_from_other_environment: bool,
 }
@@ -112,7 +112,8 @@ impl Restore<'_> {
         Ok(output)
     }
 
-    /// Runs that program before the restore proper, which can continue if it fails.
+    /// Runs the backup job's program for a query before the actual restore. The restore can continue if the query
+    /// fails.
     fn query(
         &mut self,
         session: &mut Session<'_, '_>,
@@ -121,13 +122,13 @@ impl Restore<'_> {
     ) -> Outcome<Vec<u8>> {
         let output = self.run(session, job, arguments);
         if output.is_err() {
-            // The agent now deletes the new directories of that ID, as soon as no task uses them.
+            // Use a new ID: the agent deletes the new directories of the failed ID as soon as no task uses them.
             self.request.id = Rng::from_os().next_u64().cast_signed();
         }
         output
     }
 
-    /// Returns the copies of a backup job's directory, or of the one with the key `other`, oldest first.
+    /// Returns the backups of a backup job's directory, or of the directory with the key `other`, oldest first.
     pub(super) fn list(
         &mut self,
         session: &mut Session<'_, '_>,
@@ -140,7 +141,7 @@ impl Restore<'_> {
         })
     }
 
-    /// Adds the sizes that older versions of restic do not record. The list is useful without them too.
+    /// Adds the backup sizes that older versions of restic do not record. Ignores errors, as the sizes are optional.
     pub(super) fn fetch_sizes(
         &mut self,
         session: &mut Session<'_, '_>,
@@ -203,7 +204,8 @@ impl Restore<'_> {
         await_end(session, &key, ScheduleStatus::Finished)
     }
 
-    /// Frees the space of a failed attempt. The agent does that by itself if one of its tasks has failed.
+    /// Deletes the new directories of a failed restore. The agent does so by itself if a task of the restore has
+    /// failed.
     pub(super) fn discard(&mut self, session: &mut Session<'_, '_>, parts: &[Part<'_>]) {
         self.request.filled.clear();
         if let Some(part) = parts.first() {

@@ -100,7 +100,8 @@ impl<'a> Rollout<'a> {
             }
             self.apply(session, at)
                 .map_err(|error| Failure(Some(at), error))?;
-            // A later job must not get a release that may yet be rejected: nothing undoes that after an interruption.
+            // Finish the watch first: a later job must not get a release that may still be rejected, because an
+            // interrupted deploy would not roll that job back.
             if !self.args.no_watch {
                 self.await_watches(session)?;
             }
@@ -117,8 +118,8 @@ impl<'a> Rollout<'a> {
         Ok(())
     }
 
-    /// Gives each service that follows a watched one as long to crash as that watch has lasted. A worker loads the
-    /// same code as the site, but its own update ends after two seconds.
+    /// Monitors each service that is deployed after a watched service for crashes, for the length of that watch. A
+    /// worker loads the same code as the web service, but the worker's own update ends after two seconds.
     fn observe_workers(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
         if self.args.no_watch {
             return Ok(());
@@ -156,14 +157,15 @@ impl<'a> Rollout<'a> {
             steps.filter(|(_, it)| it.started_update.is_some() && !self.watches.contains(&it.key));
         for (at, step) in passed.clone() {
             if let Err(error) = restarts::require_working(session, &step.key, self.timeout) {
-                // A lost connection to the scheduler is no verdict on the service.
+                // A lost connection to the scheduler does not mean that the service has failed.
                 let has_failed = matches!(error.exit, Exit::CommandFailure | Exit::Timeout);
                 return Err(Failure(has_failed.then_some(at), error));
             }
             restarts::check_domain(session, &step.key)?;
         }
         for (_, step) in passed {
-            // More instances may be the cure for the failures, which take a moment to end.
+            // Skip scaled jobs: more instances may be the fix for failing requests, and the failures take a moment to
+            // end.
             let is_new = step.action != Action::Scale;
             if is_new && step.job.job["update_config"]["watch_traffic"] != false {
                 restarts::require_successful_requests(session, &step.key)?;

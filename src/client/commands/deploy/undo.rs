@@ -1,4 +1,4 @@
-//! Has the scheduler undo a failed deploy, and reports what became of each job.
+//! Requests the rollback of a failed deploy from the scheduler, and reports the result for each job.
 
 use crate::commands::versions::{await_stop, send};
 use crate::convert;
@@ -15,7 +15,7 @@ use aurora_thrift::service::Request;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The scheduler's decision on each job.
+/// The scheduler's decision on whether and how to roll back each job.
 pub(in crate::commands) type UndoDecisions = Vec<(ClusterJob, UndoneJob)>;
 
 /// Whether a job goes back when another job of its deploy fails.
@@ -52,8 +52,8 @@ pub(in crate::commands) fn request(
     Ok((undone, advice))
 }
 
-/// Undoes a deploy that has started the first `started` of its steps. Returns the jobs that went back, and lines for
-/// the error.
+/// Undoes a deploy that has started the first `started` of its steps. Returns the jobs that were rolled back, and lines
+/// for the error message.
 pub(super) fn undo(
     session: &mut Session<'_, '_>,
     steps: &[Step],
@@ -84,7 +84,7 @@ pub(super) fn undo(
         ..UndoDeploy::default()
     };
     let mut keys = Vec::from_iter(steps.iter().filter(|it| is_together(it)).map(|it| &it.key));
-    // The call needs the permission for its first job.
+    // `undoDeploy` needs the permission for the first job in the request, so put the changed jobs first.
     keys.sort_by_cached_key(|key| changed.iter().all(|it| it.key != **key));
     let (decisions, advice) = match request(session, &keys, &args) {
         Ok(result) => result,
@@ -170,7 +170,7 @@ fn await_decisions(
             None => await_stop(session, &key),
         };
         match result {
-            // The error has already described the rollback of its own update.
+            // The deploy's error message already describes the rollback of the failed job's update.
             Ok(()) if key == *failed && decision.is_rollback => {}
             Ok(()) => undone.push(key),
             Err(error) => {

@@ -56,7 +56,7 @@ pub(super) fn notes(daemon: &DaemonConfig) -> impl Iterator<Item = Problem> {
     unchecked.into_iter().chain(changed)
 }
 
-/// Only a note, because this host may make no backups. Those that fail are problems.
+/// Reports an outdated restic only as a note, because this host may make no backups. Failed backups are problems.
 pub(super) fn outdated_restic() -> Option<Problem> {
     let (detail, fault) = (aurora_restic::outdated()?, BackupFault::NotInstalled);
     let summary = "restic on this host is too old for backups";

@@ -28,7 +28,7 @@ pub(super) fn stopped() -> Vec<Problem> {
         .collect()
 }
 
-/// Reports this host's agent if it is installed but not running. That is a problem only if the cluster has no other.
+/// Reports this host's agent if it is installed but not running. This matters only if the cluster has no other agent.
 pub(super) fn stopped_agent() -> Option<Problem> {
     if !Path::new(AGENT_STARTUP_SCRIPT).exists() || is_running(AGENT) {
         return None;

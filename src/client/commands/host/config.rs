@@ -28,7 +28,7 @@ pub struct DaemonConfig {
     pub notes: Vec<String>,
     /// The files that were left out, because this user cannot read them.
     pub unreadable: Vec<PathBuf>,
-    /// Why the check could not run.
+    /// Why the daemon's configuration could not be checked.
     pub unchecked: Option<String>,
     /// A file that has changed since the running daemon read it.
     pub changed: Option<PathBuf>,

@@ -12,7 +12,8 @@ const QUOTED_PATH_PATTERN: &str =
     r#"['"](sqlite(?:\+\w+)?:(?:///?)?|file:)?([\w./-]*)(?:\?[\w=&]*)?['"]"#;
 const SQLITE_FILE_PATTERN: &str = r"\w\.(db3?|sqlite3?)$";
 
-/// Decides on the shape, and completes the data of separate jobs.
+/// Chooses between one service that keeps its working directory and separate jobs. For separate jobs, declares the
+/// SQLite databases that were not found yet.
 pub(super) fn add(project: &mut Project, tree: &Tree) {
     let needs_separate_jobs =
         project.is_static || project.has_database_server || project.processes.len() > 1;
@@ -30,7 +31,7 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
             declare_database(project, &format!("'{value}'"));
         }
     }
-    // Without a framework that names it, a local run shows where the database is.
+    // If no framework setting names the database, use the database files that a local run has left.
     if !project.knows_databases {
         let auxiliary = regex(AUXILIARY);
         for path in tree.databases() {
@@ -58,7 +59,7 @@ fn path_in(expression: &str, url_base: &str) -> Option<String> {
         if name.starts_with('/') {
             return None;
         }
-        // A string in capitals names a variable.
+        // An uppercase string is the name of an environment variable, not a path.
         if !name.contains(char::is_lowercase) {
             continue;
         }
@@ -90,7 +91,7 @@ pub(super) fn declare_directory(project: &mut Project, expression: &str) {
 /// Declares a file, or a directory with a trailing slash, unless it overlaps with an earlier path.
 pub(super) fn declare(project: &mut Project, path: &str) {
     let overlaps = |it: &String| Path::new(path).starts_with(it) || Path::new(it).starts_with(path);
-    // Braces would be a reference in a job file, and the others are the wildcards of `.gitignore`.
+    // Braces would be a template reference in a job file. The other characters are special in `.gitignore`.
     if project.data.values().any(overlaps) || path.contains(['{', '*', '?', '[', '!', '#']) {
         return;
     }

@@ -16,7 +16,7 @@ const ALWAYS_EXCLUDED: [&str; 6] = [".env", ".env.*", "*.env", ".venv", "/venv",
 const LOCK_FILES: &str =
     "Gemfile.lock composer.lock package-lock.json pnpm-lock.yaml poetry.lock uv.lock yarn.lock";
 
-/// Adds the missing patterns to the file. Notes what the user needs to know about the upload.
+/// Adds the missing patterns to `.auroraignore`, and adds notes about the upload to the project.
 pub(super) fn write(project: &mut Project, tree: &Tree) -> io::Result<()> {
     let mut excluded = Vec::from(ALWAYS_EXCLUDED.map(str::to_owned));
     let databases = BTreeSet::from_iter(tree.databases().map(String::as_str));
@@ -25,7 +25,7 @@ pub(super) fn write(project: &mut Project, tree: &Tree) -> io::Result<()> {
         .values()
         .map(String::as_str)
         .partition(|it| it.ends_with('/'));
-    // A committed file stays in the upload, and the data starts with it.
+    // A committed file stays in the upload, and provides the initial contents of the data.
     for path in BTreeSet::from_iter(files)
         .union(&databases)
         .filter(|it| !tree.has_committed(it))
@@ -33,21 +33,21 @@ pub(super) fn write(project: &mut Project, tree: &Tree) -> io::Result<()> {
         excluded.push(pattern(path));
         excluded.extend(SQLITE_JOURNALS.map(|it| pattern(path) + it));
     }
-    // These are exceptions from the patterns above.
+    // Paths that are uploaded although an exclusion pattern matches them.
     let mut reincluded =
         BTreeSet::from_iter(tree.committed.iter().filter(|it| is_env_file(it)).cloned());
-    // Only Git can tell local uploads from the project's own files.
+    // Only Git can distinguish files that the application wrote in a local run from the project's own files.
     for directory in directories
         .iter()
         .filter(|it| !tree.committed.is_empty() && !tree.has_committed(it))
     {
         let placeholders = placeholders(directory, tree);
-        // No exception applies below an excluded directory.
+        // A negated pattern has no effect below an excluded directory, so exclude the directory's contents instead.
         let below = if placeholders.is_empty() { "" } else { "/**" };
         excluded.push(pattern(directory.trim_end_matches('/')) + below);
         reincluded.extend(placeholders);
     }
-    // The build was written for the lock files that exist here, even for one that is not committed.
+    // The generated build steps use the lock files that exist here, even a lock file that is not committed.
     let locks = LOCK_FILES.split(' ');
     let locks = locks
         .filter(|it| is_file(it) && !tree.committed.contains(*it) && mentions(".gitignore", it));
@@ -116,7 +116,7 @@ fn pattern(path: &str) -> String {
     }
 }
 
-/// Adds the patterns that the file lacks, and returns them.
+/// Prepends the patterns that `.auroraignore` lacks, and returns them.
 fn prepend(mut patterns: Vec<String>) -> io::Result<Vec<String>> {
     let text = match config_file::read(Path::new(FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
@@ -124,7 +124,7 @@ fn prepend(mut patterns: Vec<String>) -> io::Result<Vec<String>> {
     };
     let existing = BTreeSet::from_iter(text.lines());
     patterns.retain(|it| !existing.contains(it.as_str()));
-    // The last matching pattern wins, so the user's own must follow.
+    // The last matching pattern wins, so the user's patterns must come last.
     let added: String = patterns.iter().flat_map(|it| [it, "\n"]).collect();
     fs::write(FILE, added + &text)?;
     Ok(patterns)

@@ -1,4 +1,4 @@
-//! Splits an install with npm, so that an edit of the project repeats as little of it as possible.
+//! Splits npm's install into build steps, so that an edit of the project reruns as few steps as possible.
 
 use super::project::{Project, Stage};
 use super::tree::mentions;
@@ -11,13 +11,13 @@ use std::path::Path;
 const INSTALL_SCRIPTS: [&str; 3] = ["preinstall", "install", "postinstall"];
 /// The other scripts that an install runs.
 const PREPARE_SCRIPTS: [&str; 3] = ["prepublish", "prepare", "dependencies"];
-/// Packages whose install scripts only provide their own binaries or print a message. `@prisma/client` is not one:
-/// its script reads the project's schema.
+/// Packages whose install scripts only provide their own binaries or print a message. `@prisma/client` is not listed,
+/// because its script reads the project's schema.
 const SELF_CONTAINED_PACKAGES: &str = "@nestjs/core @parcel/watcher @prisma/engines @scarf/scarf @sentry/cli \
      @swc/core @tailwindcss/oxide argon2 bcrypt better-sqlite3 bufferutil canvas core-js core-js-pure es5-ext \
      esbuild prisma protobufjs sharp sqlite3 unrs-resolver utf-8-validate workerd";
 
-/// Adds the steps of an install.
+/// Adds the build steps that install the npm dependencies.
 pub(super) fn add(project: &mut Project, package: &Value, lock_file: Option<&str>) {
     let install = if lock_file.is_some() {
         "npm ci"
@@ -48,7 +48,8 @@ pub(super) fn add(project: &mut Project, package: &Value, lock_file: Option<&str
     project.step(Stage::Install, &scripts);
 }
 
-/// Whether the build gets `.npmrc`. An input is uploaded even if Git ignores it, and then it often has a token.
+/// Whether the build gets `.npmrc`. A build input is uploaded even if Git ignores it, and an ignored `.npmrc` often
+/// contains a token.
 pub(super) fn has_settings() -> bool {
     is_file(".npmrc") && !is_git_ignored(Path::new("."), Path::new(".npmrc"))
 }
@@ -58,7 +59,8 @@ fn parse(file: &str) -> Option<Value> {
     serde_json::from_slice(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes)).ok()
 }
 
-/// Whether the lock file shows that no dependency has a script that reads the project. Its first format cannot.
+/// Whether the lock file shows that no dependency has a script that reads the project. Always false for version 1 of
+/// the lock file format, which lacks this information.
 fn is_self_contained(lock: &Value) -> bool {
     let is_harmless = |(directory, locked): (&String, &Value)| {
         let name = directory.rsplit("node_modules/").next().unwrap_or_default();
@@ -71,7 +73,7 @@ fn is_self_contained(lock: &Value) -> bool {
     packages.is_some_and(|it| it.iter().all(is_harmless))
 }
 
-/// Returns the files that an install without scripts reads, or `None` if it may read others.
+/// Returns the files that an install without scripts reads, or `None` if the install may read other files.
 fn inputs(package: &Value, lock_file: Option<&str>, lock: &Value) -> Option<Vec<String>> {
     let mut inputs = Vec::from_iter(lock_file.map(str::to_owned));
     inputs.push("package.json".to_owned());
@@ -98,7 +100,7 @@ fn inputs(package: &Value, lock_file: Option<&str>, lock: &Value) -> Option<Vec<
     inputs.extend(has_settings().then(|| ".npmrc".to_owned()));
     // Settings such as `cafile` name further files.
     let has_paths = mentions(".npmrc", "file") || inputs.iter().any(|it| mentions(it, "\"file:"));
-    // Without a lock file, a path needs no `file:`.
+    // In `package.json`, a dependency on a local path needs no `file:` prefix, and there may be no lock file.
     let sections = ["dependencies", "devDependencies"].into_iter();
     let mut ranges = sections.flat_map(|it| package[it].as_object()).flatten();
     let has_paths =

@@ -10,10 +10,11 @@ const KEPT_WORKDIR: &str = "      # The next line keeps the working directory an
       # what the program has written.
       data=Data('site', '.'),
 ";
-/// Without it, a service with data is not rolled back for its requests.
+/// Without this setting, failed requests do not roll back a service with data.
 const WATCH_CONFIG: &str =
     "      update_config=UpdateConfig(switch=True),  # Failed requests roll a release back.\n";
-/// A thread must take the empty connection to close it. The application sees no request, and logs nothing.
+/// A health check that opens a connection and sends nothing. Only a free worker thread can close the connection. The
+/// application sees no request, and logs nothing.
 const GUNICORN_HEALTH_CHECK: &str = r#"# With threads, Gunicorn never times out a request. This restarts it once all threads have hung for a minute.
 ping = """python3 -c "import socket; s = socket.create_connection(('localhost', $PORT)); s.shutdown(1); s.recv(1)" """
 responds = HealthCheckConfig(health_checker=HealthCheckerConfig(shell=ShellHealthChecker(shell_command=ping)),
@@ -35,7 +36,7 @@ pub(super) fn job_file(
     text += "app = Job(\n";
     text.extend(role.map(|it| format!("  role='{it}',\n")));
     text += "  files='.',\n";
-    // Not for the build: a package manager that sees NODE_ENV omits the development dependencies.
+    // Set NODE_ENV only for tasks, not for the build: with it, package managers omit the development dependencies.
     let mode = literal(
         project
             .node_env
@@ -94,13 +95,13 @@ pub(super) fn job_file(
     text + "]\n"
 }
 
-/// Whether `aurora init` has given threads to the Gunicorn of a web service.
+/// Whether `aurora init` has configured a web service's Gunicorn to use threads.
 fn has_threads(project: &Project, job: &Job) -> bool {
     let is_in_command = job.command.as_ref().is_some_and(|it| it.contains(THREADS));
     job.port.is_some() && (is_in_command || project.env.iter().any(|(_, value)| value == THREADS))
 }
 
-/// Returns the start of the names of an application's secrets.
+/// Returns the prefix of an application's secret names.
 pub(super) fn secret_prefix(application: &str) -> String {
     format!("{application}-")
 }

@@ -1,9 +1,9 @@
-//! The versions of Node.js and Python that a project asks for.
+//! The versions of Node.js and Python that a project requires.
 
 use super::project::{Project, Stage};
 use super::tree::{capture, regex, text};
 
-/// The file of asdf and mise.
+/// The file in which the version managers asdf and mise pin tool versions.
 pub(super) const TOOL_VERSIONS: &str = ".tool-versions";
 
 /// The oldest version that a project accepts, and the file that names it.
@@ -22,7 +22,7 @@ pub(super) struct Runtime<'a> {
 }
 
 impl Pin {
-    /// Returns the first of these versions or ranges that has a lower bound. Each follows the name of its file.
+    /// Returns the first version or range that has a lower bound. Each source is a file name and a version or range.
     pub(super) fn first(sources: &[(&'static str, &str)]) -> Option<Self> {
         sources.iter().find_map(|(file, range)| {
             let version = lower_bound(range)?;
@@ -30,7 +30,7 @@ impl Pin {
         })
     }
 
-    /// Adds the step that fails on a host with an older version. Only the host knows which version it has.
+    /// Adds a build step that fails on a host with an older version. The client cannot know the hosts' versions.
     pub(super) fn require(&self, runtime: &Runtime<'_>, project: &mut Project) {
         let Self { file, version } = self;
         let Runtime {

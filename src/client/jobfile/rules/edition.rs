@@ -21,13 +21,13 @@ pub(super) struct Edition {
     pub(super) blocks_traffic: bool,
     /// Whether `cpu` is more than 0.
     pub(super) reserves_cpu: bool,
-    /// `clean_workdir`.
+    /// Whether `clean_workdir` is on by default.
     pub(super) has_clean_workdir: bool,
-    /// `clean_upload`, and `gitignore` in `Files`.
+    /// Whether `clean_upload`, and `gitignore` in `Files`, are on by default.
     pub(super) has_clean_upload: bool,
     /// Whether `Expose('http', PORT)` gets the defaults of a bare port number.
     pub(super) has_defaults_for_port_named_http: bool,
-    /// Whether `$NAME` in `env` and unused jobs draw a warning. Older files often have them on purpose.
+    /// Whether `$NAME` in `env` and unused jobs cause a warning. Older files often have both on purpose.
     pub(super) warns_about_mistakes: bool,
 }
 

@@ -175,7 +175,7 @@ fn apply_port_defaults(port: &mut Value, is_fixed: bool, speaks_http: bool) {
 
 fn apply_upload_defaults(job: &mut Value) {
     set_default(job, "clean_upload", true);
-    // The other items are secrets.
+    // The items of `files` without a `path` are secrets.
     for upload in struct_items(job, "files").filter(|it| !it["path"].is_null()) {
         set_default(upload, "gitignore", true);
     }
@@ -243,10 +243,11 @@ fn apply_update_defaults(job: &mut Value, edition: Edition) {
     }
 }
 
-/// Whether the editions assume that the job cannot overlap. The scheduler decides whether it really can.
+/// Whether the edition defaults assume that the job's old and new tasks cannot run at the same time. The scheduler
+/// decides whether they really can.
 ///
-/// COMPAT: this is frozen with the editions. It sees the job before its references and its network are resolved, and
-/// ignores the private network of a job with processes.
+/// COMPAT: existing editions depend on this check, so it must not change. The check runs before the job's references
+/// and network are resolved, and ignores the private network of a job with processes.
 fn is_assumed_exclusive(job: &Value) -> bool {
     let is_on_host = !runs_as_built(job) || job["network"] == "host";
     items(&job["data"]).next().is_some()

@@ -116,7 +116,7 @@ const RULES: &[Rule] = &[
         applies: |it| it.reports(failure_text::DISK_LIMIT),
         remedy: "Raise the limit, as in disk='2GB', or keep large files in a data directory.",
     },
-    // Postfix retries forever, so this precedes the timeout.
+    // Postfix retries forever, so this rule must precede the rule for timeouts.
     Rule {
         applies: |it| {
             let mut words = it.output.split([' ', '\n', '"', '\'', ':', '(', ')']);
@@ -330,7 +330,7 @@ pub(super) fn for_task(
     let last = task.task_events.last()?;
     let config = config_of(task)?;
     let runtime = config.runtime.as_ref()?;
-    // The output of a backup has its own remedy.
+    // A failed backup prints its own remedy.
     if runtime.backup.is_some() {
         return None;
     }
@@ -355,7 +355,7 @@ pub(super) fn suggests_variable(remedy: &str) -> bool {
     [MISSING_VARIABLE, FAILED_PROCESS, FAILED_BUILD].contains(&remedy)
 }
 
-/// Returns the remedy if `output` names a variable that is not `given`, although one of the `secrets` has its name.
+/// Returns a remedy if `output` names a variable that is not `given`, and one of the `secrets` has the same name.
 pub(super) fn for_unused_secret(
     output: &str,
     given: &[&str],
@@ -371,7 +371,7 @@ pub(super) fn for_unused_secret(
     })
 }
 
-/// Phrases in the output of package managers and compilers, in lowercase, and what the host then lacks.
+/// Lowercase phrases in the output of package managers and compilers, each list with the remedy for the host.
 const BUILD_RULES: &[(&[&str], &str)] = &[
     (
         &["a different python", "current python version"],

@@ -1,4 +1,4 @@
-//! Waits for the backup jobs of a round.
+//! Waits for backup jobs that were started together as a round.
 
 use super::failure::{Failure, output};
 use super::watch::Watch;
@@ -10,14 +10,14 @@ use aurora_thrift::api::{ScheduleStatus, ScheduledTask};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A backup may wait for another one, which may take hours.
+/// A backup may wait for another backup, which may take hours.
 const NO_TIMEOUT: Duration = Duration::MAX;
 
 fn has_host(task: &ScheduledTask) -> bool {
     is_active(task) && host_of(task).is_some()
 }
 
-/// Waits until no job is making a backup. Returns the IDs of all their tasks.
+/// Waits until none of `jobs` is making a backup. Returns the IDs of all tasks of these jobs.
 pub(crate) fn await_idle(
     session: &mut Session<'_, '_>,
     jobs: &[ClusterJob],
@@ -35,7 +35,7 @@ pub(crate) fn await_idle(
             }
             watch.check(session, "waiting for an earlier backup", &running)?;
             watch.pause(session);
-            // The jobs before this one may be next in that round.
+            // Check all jobs again: the running backup round may continue with a job that was already checked.
             remaining = jobs.iter();
         }
     }
@@ -67,10 +67,10 @@ pub(crate) fn await_round(
                 failures.insert(key.clone(), format!("{key}: its run was cancelled."));
             }
         }
-        // The progress shows the job that is at work.
+        // Show the progress of a job that is running on a host.
         busy.sort_by_key(|(_, tasks)| !tasks.iter().any(has_host));
         let Some((key, tasks)) = busy.first() else {
-            // The end of one job may have started another again, after that one was polled.
+            // Poll once more: the end of one job may have restarted another job that was already polled.
             if !std::mem::replace(&mut was_idle, true) {
                 continue;
             }

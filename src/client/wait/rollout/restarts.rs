@@ -43,7 +43,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<
     Ok(status.health.filter(|_| is_failing))
 }
 
-/// Whether a service is healthy but for problems that are not the fault of its version.
+/// Whether a service is healthy except for problems that its deployed version did not cause.
 fn has_only_external_problems(status: &JobStatus) -> bool {
     use JobProblemKind::{NotSpread, Restarted, UpdateFailed};
     let is_harmless =
@@ -56,7 +56,7 @@ fn has_only_external_problems(status: &JobStatus) -> bool {
 }
 
 fn is_external(problem: &JobProblem) -> bool {
-    // Schedulers of 0.8.0 do not set the field.
+    // Schedulers of 0.8.0 do not set `is_external`.
     problem.is_external == Some(true) || problem.kind == Some(JobProblemKind::Domain)
 }
 
@@ -95,8 +95,8 @@ pub(crate) fn await_crash(
     Ok(())
 }
 
-/// Fails if a service that has passed its watch no longer works. One that has restarted gets the time to show that it
-/// stays up: it may only have lost its database while that was deployed.
+/// Fails if a service that has passed its watch period no longer works. A service that has restarted gets time to
+/// stabilize, because it may only have lost its database connection while the database was deployed.
 pub(crate) fn require_working(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
@@ -109,7 +109,7 @@ pub(crate) fn require_working(
         await_stable(session, key, timeout, STATE)?;
         status = names::status(session, key)?;
     }
-    // Its check may need a database that has just been deployed.
+    // The service's readiness check may need a database that has just been deployed.
     let deadline = session.ctx.time().now() + timeouts::READINESS_RECOVERY;
     let mut waiter = Waiter::new(session, Pace::Fixed(timeouts::WATCH_POLL_INTERVAL), true);
     while has_condition(&status, JobCondition::Down)
@@ -128,7 +128,7 @@ pub(crate) fn require_working(
     if !broken.iter().any(|it| has_condition(&status, *it)) {
         return Ok(());
     }
-    // A host that is unreachable says nothing about the new version.
+    // An unreachable host is not a failure of the new version.
     let Some(problem) = status
         .problems
         .iter()
@@ -140,7 +140,7 @@ pub(crate) fn require_working(
     Err(CommandError::failure(format!("{key}: {text}\n{STATE}")))
 }
 
-/// Fails if the new version of a service fails its requests. That is no reason for a rollback after its watch.
+/// Fails if requests to the new version of a service are failing. After the watch period, this causes no rollback.
 pub(crate) fn require_successful_requests(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,

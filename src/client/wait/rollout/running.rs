@@ -30,7 +30,7 @@ pub(crate) fn await_running(
     await_stable(session, key, timeout, state)
 }
 
-/// Like [`await_running`]. `state` ends the message of an error.
+/// Like [`await_running`], but appends `state` to any error message.
 pub(super) fn await_stable(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,

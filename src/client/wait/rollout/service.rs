@@ -197,7 +197,7 @@ fn last_probe(details: &JobUpdateDetails, watch: &Watch<'_>) -> Option<String> {
     is_late.then(|| format!("Last probe: {}\n", escape_line(probe)))
 }
 
-/// Returns lines with a few of the requests that have failed the update.
+/// Returns lines with examples of the failed requests that caused the update to fail.
 fn failed_requests(details: &JobUpdateDetails) -> String {
     let mut text = String::new();
     for failed in details.failed_requests.iter().flat_map(|it| &it.examples) {

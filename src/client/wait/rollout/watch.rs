@@ -14,8 +14,8 @@ use aurora_thrift::service::{GetPendingReason, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Returns the ended tasks, except those whose replacement is still starting: a host can be skipped before the first
-/// poll.
+/// Returns the IDs of the ended tasks, except tasks whose replacement is still starting: the scheduler may have skipped
+/// a host before the first poll, which must still be reported.
 fn earlier_ids(tasks: &[ScheduledTask]) -> BTreeSet<String> {
     let mut ids = ended_ids(tasks);
     for task in tasks {
