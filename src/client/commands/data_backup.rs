@@ -60,7 +60,8 @@ fn backup_job(cluster: &str, directory: &DataStatus) -> Option<ClusterJob> {
 }
 
 fn label(directory: &DataStatus) -> String {
-    let (name, job) = (super::data::text(&directory.name), job_of(directory));
+    let name = super::data::text(&directory.name);
+    let job = job_of(directory);
     let job = job.map(|it| it.to_string()).unwrap_or_default();
     format!("'{name}' of {job}/{}", directory.instance)
 }
@@ -95,7 +96,8 @@ pub(super) fn start_round(
 
 pub(super) fn run(session: &mut Session<'_, '_>, args: &DataBackup) -> Outcome {
     let selected = selected_jobs(session, args)?;
-    let (cluster, directories) = (&selected[0].cluster, directories_of(session, &selected)?);
+    let cluster = &selected[0].cluster;
+    let directories = directories_of(session, &selected)?;
     let jobs = BTreeSet::from_iter(directories.iter().filter_map(|it| backup_job(cluster, it)));
     let jobs = Vec::from_iter(jobs);
     if jobs.is_empty() {

@@ -167,7 +167,9 @@ impl Pattern {
 
 /// Returns the texts between the wildcards of a glob, up to its first character class.
 fn literals(glob: &str) -> Vec<String> {
-    let (mut all, mut current, mut characters) = (Vec::new(), String::new(), glob.chars());
+    let mut all = Vec::new();
+    let mut current = String::new();
+    let mut characters = glob.chars();
     while let Some(character) = characters.next() {
         match character {
             '[' => break,

@@ -168,10 +168,12 @@ fn git_files_above(base: &Path, path: &Path) -> Result<(Vec<IgnoreFile>, bool), 
     // An exported source tree has no `.git`, so fall back to the job file's directory.
     let base = base.canonicalize().unwrap_or_default();
     let top = repository.unwrap_or(&base);
-    let (mut files, mut is_ignored) = (Vec::new(), false);
+    let mut files = Vec::new();
+    let mut is_ignored = false;
     let below_top = Vec::from_iter(path.ancestors().take_while(|it| it.starts_with(top)));
     for pair in below_top.windows(2).rev() {
-        let (child, directory) = (pair[0], pair[1]);
+        let child = pair[0];
+        let directory = pair[1];
         files.push(IgnoreFile::load_git(directory, directory)?);
         if ignore::excludes(&files, child, child.is_dir()) == Some(true) {
             // Rules that ignore a whole directory do not apply to its contents. For example, a repository in the home

@@ -387,10 +387,8 @@ fn checkout_and_export_upload_the_same_with_gitignore() {
         ),
         ("app/.gitignore", "!keep.log"),
     ];
-    let (checkout, export) = (
-        directory(&[&tracked[..], &local].concat()),
-        directory(&tracked),
-    );
+    let checkout = directory(&[&tracked[..], &local].concat());
+    let export = directory(&tracked);
     let archive = without_ignored(checkout.path(), "", ".", &ignores);
     assert_eq!(
         names(&archive).join(" "),

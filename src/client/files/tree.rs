@@ -219,7 +219,8 @@ impl Tree {
         let mut visit_nonempty = |entry: &Entry<'_>| {
             waiting.retain(|it| entry.target.starts_with(&it.1));
             if entry.metadata.is_dir() && entry.target != self.target {
-                let (source, target) = (entry.source.to_owned(), entry.target.to_owned());
+                let source = entry.source.to_owned();
+                let target = entry.target.to_owned();
                 waiting.push((source, target, entry.metadata.clone()));
                 return Ok(());
             }

@@ -48,7 +48,8 @@ pub(crate) fn pin_all(
         match resolved {
             Ok(digest) => pin(&mut job.config, digest),
             Err(unresolved) => {
-                let (reason, deployed) = (&unresolved.message, deployed_image(session, key)?);
+                let reason = &unresolved.message;
+                let deployed = deployed_image(session, key)?;
                 let deployed = deployed.as_deref().and_then(|it| it.split_once('@'));
                 let is_unusable =
                     unresolved.is_missing && is_unusable_tag(&job.config, &image, deployed);

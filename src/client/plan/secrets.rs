@@ -22,7 +22,8 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, application: &Application, ste
         if names.is_empty() {
             continue;
         }
-        let (cluster, secrets) = (step.scope().0, list(session, step));
+        let cluster = step.scope().0;
+        let secrets = list(session, step);
         let mut by_owner: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for secret in &secrets {
             if let Some(name) = secret.key.as_ref().and_then(|it| it.name.as_ref())

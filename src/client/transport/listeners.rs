@@ -14,7 +14,8 @@ pub(crate) struct Listener {
 
 /// Returns the sockets that listen on `port`. Empty without `/proc`, as on macOS, so that no listener is trusted there.
 pub(crate) fn on_port(port: u16) -> Vec<Listener> {
-    let (suffix, mut found) = (format!(":{port:04X}"), Vec::new());
+    let suffix = format!(":{port:04X}");
+    let mut found = Vec::new();
     for table in ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
         .flat_map(File::open)

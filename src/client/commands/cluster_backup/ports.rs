@@ -35,7 +35,8 @@ impl NeededPorts {
 
     /// Describes the needed ports that other programs use on this host, and how to free them. Empty without conflicts.
     pub fn conflicts(&self) -> Vec<String> {
-        let (mut lines, mut units) = (Vec::new(), BTreeSet::new());
+        let mut lines = Vec::new();
+        let mut units = BTreeSet::new();
         for (port, (address, job)) in &self.0 {
             if !TcpListener::bind((*address, *port))
                 .is_err_and(|it| it.kind() == ErrorKind::AddrInUse)
@@ -46,7 +47,8 @@ impl NeededPorts {
                 continue;
             };
             let read = |name| fs::read_to_string(process.join(name)).unwrap_or_default();
-            let (program, cgroups) = (read("comm"), read("cgroup"));
+            let program = read("comm");
+            let cgroups = read("cgroup");
             // Not a conflict: an earlier restore attempt has started aurora's port forwarder, or the job itself.
             if program.starts_with("aurora") || cgroups.contains("/aurora") {
                 continue;

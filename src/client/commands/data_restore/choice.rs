@@ -25,7 +25,8 @@ pub(super) fn assign_rounds<'c>(directories: impl Iterator<Item = &'c mut Vec<Sa
         all.extend(copies.iter_mut().map(|it| (index, it)));
     }
     all.sort_by_key(|(_, copy)| copy.time_ms);
-    let (mut rounds, mut is_open) = (Vec::<Vec<(usize, &mut SavedCopy)>>::new(), false);
+    let mut rounds = Vec::<Vec<(usize, &mut SavedCopy)>>::new();
+    let mut is_open = false;
     for (index, copy) in all {
         if copy.round_ms.is_some() {
             is_open = false;

@@ -277,7 +277,8 @@ pub(super) fn back_up(
     active: &[&Job],
 ) {
     let is_active = |job: &Job| active.iter().any(|it| it.key == job.key);
-    let (mut round, mut postponed) = (BTreeSet::new(), BTreeSet::new());
+    let mut round = BTreeSet::new();
+    let mut postponed = BTreeSet::new();
     for owner in owners {
         for job in scope
             .jobs()

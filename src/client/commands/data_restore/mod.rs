@@ -202,7 +202,8 @@ fn apply(
     }
     let mut failures = Vec::from_iter(jobs::stop(session, &active).err().map(|it| it.message));
     let is_stopped = failures.is_empty();
-    let (mut done, mut failed) = (Vec::new(), Vec::new());
+    let mut done = Vec::new();
+    let mut failed = Vec::new();
     if is_stopped {
         (done, failed) = replace_all(session, planned, args.all, &mut failures);
     }
@@ -213,7 +214,8 @@ fn apply(
     {
         active.retain(|it| it.key != restore.owner.key);
     }
-    let (mut restored, mut with_verified_secret) = (Vec::new(), Vec::new());
+    let mut restored = Vec::new();
+    let mut with_verified_secret = Vec::new();
     for (restore, parts) in &done {
         restored.push(restore.owner);
         let sources = parts.iter().map(|it| &it.job.key);
@@ -258,7 +260,8 @@ fn replace_all<'a>(
     are_independent: bool,
     failures: &mut Vec<String>,
 ) -> (Vec<Plan<'a>>, Vec<Restore<'a>>) {
-    let (mut done, mut failed) = (Vec::new(), Vec::new());
+    let mut done = Vec::new();
+    let mut failed = Vec::new();
     while !planned.is_empty() {
         let count = if are_independent { 1 } else { planned.len() };
         let mut batch = Vec::from_iter(planned.drain(..count));

@@ -136,7 +136,8 @@ impl<'a> Planner<'a, '_> {
         rounds.sort_unstable();
         rounds.dedup();
         for round_ms in rounds {
-            let (mut places, mut copies) = (Vec::new(), Vec::new());
+            let mut places = Vec::new();
+            let mut copies = Vec::new();
             for Instance {
                 restore,
                 directories,
@@ -173,10 +174,8 @@ impl<'a> Planner<'a, '_> {
         instances: Vec<Instance<'a>>,
         at: Option<i64>,
     ) {
-        let (selection, first) = (
-            RoundSelection::new(&all_copies(&instances), at),
-            self.planned.len(),
-        );
+        let selection = RoundSelection::new(&all_copies(&instances), at);
+        let first = self.planned.len();
         for Instance {
             mut restore,
             directories,
@@ -241,10 +240,8 @@ impl<'a> Planner<'a, '_> {
         if copy.is_dump {
             restore.fetch_sizes(session, job, std::slice::from_mut(&mut copy));
         }
-        let (place, round) = (
-            describe::directories(restore, &[name]),
-            describe::round(session, &[&copy]),
-        );
+        let place = describe::directories(restore, &[name]);
+        let round = describe::round(session, &[&copy]);
         session.ctx.print(&format!("{place}: backup of {round}"));
         self.shown.push(describe::to_json(restore, name, &copy));
         if !copy.is_consistent && !directory.allows_changes() {

@@ -183,7 +183,8 @@ fn first_replaced_suffix<'l>(
     restore: &Restore<'_>,
     listed: &'l [DataStatus],
 ) -> Option<&'l str> {
-    let (job, instance) = (&restore.owner.key.job, restore.request.instance);
+    let job = &restore.owner.key.job;
+    let instance = restore.request.instance;
     let is_new = |found: &&DataStatus| {
         let is_own = job_of(found).as_ref() == Some(job) && found.instance == instance;
         is_own

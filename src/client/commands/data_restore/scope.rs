@@ -105,7 +105,8 @@ impl Scope {
     }
 
     pub(super) fn select(&self, args: &DataRestore) -> Vec<Wanted<'_>> {
-        let (jobs, mut all) = (self.jobs(), Vec::new());
+        let jobs = self.jobs();
+        let mut all = Vec::new();
         for owner in jobs.iter().filter(|it| self.is_selected(it)) {
             for instance in self.instances(owner, args) {
                 let mut backups = BTreeMap::from_iter(

@@ -160,7 +160,8 @@ pub(super) fn plan_copies<'s>(
     ) else {
         return Ok(None);
     };
-    let (mut planned, mut lines) = (Vec::new(), Vec::new());
+    let mut planned = Vec::new();
+    let mut lines = Vec::new();
     for instance in scope.instances(owner, args) {
         let (source, number) = parse_job(from, &owner.key.job, instance)?;
         let names = owner

@@ -30,7 +30,8 @@ pub(in crate::commands) fn request(
     keys: &[&ClusterJob],
     args: &UndoDeploy,
 ) -> Outcome<(UndoDecisions, String)> {
-    let (mut undone, mut advice) = (Vec::new(), String::new());
+    let mut undone = Vec::new();
+    let mut advice = String::new();
     let mut keys = keys.to_vec();
     keys.sort_by_key(|it| &it.cluster);
     for keys in keys.chunk_by(|a, b| a.cluster == b.cluster) {
@@ -155,7 +156,8 @@ fn await_decisions(
     failed: &ClusterJob,
     timeout: Duration,
 ) -> (Vec<ClusterJob>, String) {
-    let (mut undone, mut text) = (Vec::new(), String::new());
+    let mut undone = Vec::new();
+    let mut text = String::new();
     let mut left: BTreeMap<String, Vec<ClusterJob>> = BTreeMap::new();
     for (key, decision) in decisions {
         if let Some(obstacle) = decision.obstacle {

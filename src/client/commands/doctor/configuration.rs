@@ -58,7 +58,8 @@ pub(super) fn notes(daemon: &DaemonConfig) -> impl Iterator<Item = Problem> {
 
 /// Reports an outdated restic only as a note, because this host may make no backups. Failed backups are problems.
 pub(super) fn outdated_restic() -> Option<Problem> {
-    let (detail, fault) = (aurora_restic::outdated()?, BackupFault::NotInstalled);
+    let detail = aurora_restic::outdated()?;
+    let fault = BackupFault::NotInstalled;
     let summary = "restic on this host is too old for backups";
     Some(Problem {
         severity: Some(Severity::Warning.name().to_owned()),

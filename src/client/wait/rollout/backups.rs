@@ -49,7 +49,8 @@ pub(crate) fn await_round(
     earlier: &BTreeSet<String>,
 ) -> Outcome<BTreeMap<ClusterJob, String>> {
     let mut failures = BTreeMap::new();
-    let (mut watched, mut was_idle) = (None::<(&ClusterJob, Watch<'_>)>, false);
+    let mut watched = None::<(&ClusterJob, Watch<'_>)>;
+    let mut was_idle = false;
     loop {
         let mut busy = Vec::new();
         for key in jobs {
