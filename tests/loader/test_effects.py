@@ -88,7 +88,7 @@ def known_to_the_executor():
     with open(os.path.join(ROOT, "src", "shared", "model", "job_data", "mod.rs"), encoding="utf-8") as stream:
         declarations = stream.read().split("#[cfg(test)]")[0]
     names = set(re.findall(r"^ +(\w+): ", declarations, re.M) + re.findall(r'"(\w+)"', declarations))
-    for file in glob.glob(os.path.join(ROOT, "src", "executor", "*.rs")):
+    for file in glob.glob(os.path.join(ROOT, "src", "host", "executor", "*.rs")):
         with open(file, encoding="utf-8") as stream:
             names.update(re.findall(r'"(\w+)"', stream.read()))
     return names
