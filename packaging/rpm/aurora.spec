@@ -416,8 +416,8 @@ fi
   restore brings back one round. A recovery waits for the services.
 - A deploy lets requests and TCP connections finish, and is not blamed for
   maintenance or for failures that the old version had too.
-- A deploy prints most warnings about a job only when they are new. A note about ports that are not HTTP replaces the
-  guesses about passwords.
+- A deploy prints most warnings about a job only when they are new. A note
+  about ports that are not HTTP replaces the guesses about passwords.
 - A GET whose worker has died is repeated once.
 - A staging file may name a production job that it does not change. A dry run
   passes before its image is pushed.

@@ -229,12 +229,13 @@ fn simulate(seed: u64, losses: usize) -> (u64, u64, u64) {
 #[test]
 fn each_instant_is_handled_once_across_many_failovers() {
     let mut sums = (0, 0, 0);
-    let mut count = 0;
+    let mut count: u64 = 0;
     for seed in seeds(1, 6, 200) {
-        count = (count + 1).min(6);
+        count += 1;
         let (decided, runs, missed) = simulate(seed, 500);
         sums = (sums.0 + decided, sums.1 + runs, sums.2 + missed);
     }
-    // Guard against simulations with too few runs or misses.
+    // Guard against simulations with too few runs or misses. The averages are known only for the first six seeds.
+    let count = count.min(6);
     assert!(sums.1 > 100 * count && sums.2 > 500 * count, "{sums:?}");
 }

@@ -2,7 +2,7 @@
 //!
 //! Only requests change the answer, never the mere passing of time: a broken site without visitors has not recovered.
 
-use super::{MAJORITY, CHANGE_FACTOR, FAILURES_MIN, SHARE_MIN, Tally};
+use super::{CHANGE_FACTOR, FAILURES_MIN, MAJORITY, SHARE_MIN, Tally};
 use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::Outcomes;

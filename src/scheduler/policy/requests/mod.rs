@@ -16,7 +16,7 @@ pub(crate) const FAILURES_MIN: u64 = 3;
 const SHARE_MIN: f64 = 0.05;
 /// A failure rate has changed if it has grown or shrunk by this factor.
 const CHANGE_FACTOR: f64 = 3.0;
-/// A failure rate of at least this value is never accepted as the baseline.
+/// From this failure rate on, most requests count as failing. It is never accepted as the baseline.
 const MAJORITY: f64 = 0.5;
 
 /// A number of requests, and how many of them have failed.
