@@ -16,8 +16,6 @@ pub(crate) struct Source {
     pub has_paths: bool,
     /// Whether `expose` is set, even to an empty list.
     pub has_expose: bool,
-    /// The exposed ports with `http=False`.
-    pub non_http_ports: Vec<u16>,
     /// Whether `timeout_secs` is set, even to 0.
     pub has_timeout: bool,
     pub has_tier: bool,

@@ -115,8 +115,7 @@ pub(super) fn open_ports(job: &Job<'_>) -> Vec<String> {
     let mut messages = Vec::new();
     for exposed in &job.runtime.expose {
         let port = exposed.port;
-        let is_declared_other = job.source.non_http_ports.contains(&port) && !exposed.speaks_http();
-        if software::may_speak_http(exposed) && !is_declared_other {
+        if exposed.speaks_http() || software::is_web_port(exposed.target.unwrap_or(port)) {
             continue;
         }
         let clients = if exposed.is_public {
@@ -125,8 +124,8 @@ pub(super) fn open_ports(job: &Job<'_>) -> Vec<String> {
             "every local user and task"
         };
         messages.push(format!(
-            "{clients} can connect to port {port}, so the server must authenticate its clients, even those from \
-             localhost"
+            "{clients} can connect to port {port}. Unless it is meant for all of them, the server must require a \
+             password, even from localhost"
         ));
     }
     messages

@@ -141,19 +141,20 @@ fn warning_about_losing_data_always_appears() {
 }
 
 #[test]
-fn only_ports_that_may_not_speak_http_are_noted() {
+fn ports_that_are_not_known_to_speak_http_are_noted() {
     let named =
         |name: &str, field: &str, value: Value| json!({"name": name, "port": 9000, field: value});
     for (image, expose, is_noted) in [
         (Value::Null, json!(9000), false),
         (Value::Null, named("api", "http", json!(true)), false),
         (Value::Null, named("api", "check", json!("/up")), false),
-        (Value::Null, named("http", "public", json!(true)), false),
+        (Value::Null, named("http", "public", json!(true)), true),
         (Value::Null, named("http", "http", json!(false)), true),
         (Value::Null, named("mqtt", "public", json!(true)), true),
         (json!("nginx"), json!(80), false),
         (json!("caddy"), named("tls", "target", json!(443)), false),
         (json!("redis"), json!(6379), true),
+        (json!("redis"), json!(6380), true),
         (json!("redis"), named("http", "target", json!(6379)), true),
     ] {
         let job = json!({"service": true, "image": image, "command": "a", "expose": expose});

@@ -60,11 +60,8 @@ pub fn is_restored_as_database(runtime: &RuntimeConfig) -> bool {
     runtime.own_data().next().is_some() && runtime.site().is_none()
 }
 
-/// Whether a port is declared as HTTP, or has the name or the number of a web server's port.
-pub fn may_speak_http(port: &ExposedPort) -> bool {
-    let number = port.target.unwrap_or(port.port);
-    let is_named = ["http", "https"].contains(&port.name.as_str()) && !is_database_port(number);
-    port.speaks_http() || is_named || [80, 443].contains(&number)
+pub fn is_web_port(number: u16) -> bool {
+    [80, 443].contains(&number)
 }
 
 fn is_website(port: &ExposedPort) -> bool {

@@ -9,8 +9,6 @@ use serde_json::Value;
 pub(super) fn read(job: &Value, edition: Edition) -> Source {
     let has_empty_data = job["data"].as_array().is_some_and(Vec::is_empty);
     let destinations = items(&job["files"]).filter_map(|upload| text(&upload["to"]));
-    let non_http = items(&job["expose"]).filter(|exposed| exposed["http"] == false);
-    let non_http = non_http.filter_map(|exposed| u16::try_from(exposed["port"].as_u64()?).ok());
     Source {
         warns_about_mistakes: edition.warns_about_mistakes,
         image: text(&job["image"]),
@@ -18,7 +16,6 @@ pub(super) fn read(job: &Value, edition: Edition) -> Source {
         has_files: !job["files"].is_null() || !job["build"].is_null(),
         has_paths: items(&job["paths"]).next().is_some(),
         has_expose: !job["expose"].is_null(),
-        non_http_ports: non_http.collect(),
         has_timeout: !job["timeout_secs"].is_null(),
         has_tier: !job["tier"].is_null(),
         accepts_data_loss: has_empty_data || !job["disposable"].is_null(),
