@@ -176,3 +176,12 @@ pub(super) fn port_uses_differ(old: &Job<'_>, new: &Job<'_>) -> bool {
 pub(super) fn notify_url_differs(old: &Job<'_>, new: &Job<'_>) -> bool {
     old.task.notify != new.task.notify
 }
+
+/// Whether the data directories or the secret files differ.
+pub(super) fn private_files_differ(old: &Job<'_>, new: &Job<'_>) -> bool {
+    let secret_paths = |job: &Job<'_>| {
+        let files = job.runtime.secret_files.iter();
+        Vec::from_iter(files.map(|file| file.path.clone()))
+    };
+    old.runtime.data != new.runtime.data || secret_paths(old) != secret_paths(new)
+}

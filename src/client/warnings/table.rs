@@ -1,6 +1,6 @@
 //! The table of warnings. The manual's `warnings.md` is generated from it.
 
-use super::job::{commands_differ, notify_url_differs, port_uses_differ};
+use super::job::{commands_differ, notify_url_differs, port_uses_differ, private_files_differ};
 use super::{Check, Output, Repeat, Warning};
 use super::{
     command, cron, data, database, fields, file_server, isolation, network, permissions, ports,
@@ -55,7 +55,9 @@ pub const TABLE: &[Warning] = &[
         name: "served-directory",
         text: "a public file server shows a directory that has secret files, data or logs",
         output: Output::Sentence,
-        repeat: Repeat::OnChange(commands_differ),
+        repeat: Repeat::OnChange(|old, new| {
+            commands_differ(old, new) || private_files_differ(old, new)
+        }),
         check: Check::One(file_server::serves_private_files),
     },
     Warning {
@@ -244,14 +246,14 @@ pub const TABLE: &[Warning] = &[
         name: "root-data",
         text: "a job of `root` has data, which only its own modes protect",
         output: Output::PlanWarning,
-        repeat: Repeat::Once,
+        repeat: Repeat::OnChange(private_files_differ),
         check: Check::One(permissions::root_data),
     },
     Warning {
         name: "readable-secret-files",
         text: "all users of an image that starts as root can read its secret files",
         output: Output::PlanNote,
-        repeat: Repeat::Once,
+        repeat: Repeat::OnChange(private_files_differ),
         check: Check::One(permissions::readable_secret_files),
     },
     Warning {

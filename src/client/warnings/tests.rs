@@ -132,6 +132,15 @@ fn removing_a_field_can_cause_a_warning() {
 }
 
 #[test]
+fn public_directory_is_reported_again_with_a_new_secret_file() {
+    let job =
+        json!({"service": true, "command": "php -S :$PORT", "expose": 80, "domain": "example.com"});
+    let with_key = with(&job, "files", &json!([{"name": "key", "file": "key.pem"}]));
+    assert_eq!(redeploy(&job, &with_key).len(), 1);
+    assert_eq!(redeploy(&with_key, &with_key), [""; 0]);
+}
+
+#[test]
 fn warning_about_losing_data_always_appears() {
     let database = json!({"service": true, "command": "a", "expose": 5432});
     let single_file = json!({"command": "a", "data": {"name": "d", "path": "d.json"}});
