@@ -78,7 +78,7 @@ pub(crate) fn current_settings(versions: &GetJobVersionsResult) -> Option<&JobUp
     find_current(versions)?.settings.as_ref()
 }
 
-fn find_current(versions: &GetJobVersionsResult) -> Option<&JobVersion> {
+pub(super) fn find_current(versions: &GetJobVersionsResult) -> Option<&JobVersion> {
     let mut all = versions.versions.iter();
     all.find(|it| it.number == versions.current_version)
 }

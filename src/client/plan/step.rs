@@ -277,7 +277,8 @@ impl Step {
         super::overlap::annotate(session, self)
     }
 
-    /// Returns the job's current version, unless the step creates the job.
+    /// Returns the job's current version, unless the step creates the job. A version that has failed does not count
+    /// either, because one of its warnings may explain the failure.
     pub(crate) fn deployed(&self) -> Option<&JobConfiguration> {
         let is_created = match self.action {
             Action::Create => true,
@@ -285,10 +286,11 @@ impl Step {
             Action::Run | Action::Schedule => self.recorded_application().is_none(),
             _ => false,
         };
-        if is_created {
+        let current = super::current::find_current(self.versions.as_ref()?)?;
+        if is_created || current.outcome == Some(VersionOutcome::Failed) {
             return None;
         }
-        current_version(self.versions.as_ref()?)
+        current.configuration.as_ref()
     }
 
     /// Adds the lines of the table of warnings. `wanted` is the task as the scheduler has completed it.

@@ -60,6 +60,18 @@ fn rejected_job_gets_its_warnings() {
 }
 
 #[test]
+fn batch_job_that_has_failed_gets_its_warnings_again() {
+    let world = started("warnings-failed");
+    let job = "job('migrate', 'false', task_links={'a': 'b'})";
+    for _ in 0..2 {
+        assert_has(
+            &deploy(&world, job, &[], 4),
+            &["`task_links` has no effect"],
+        );
+    }
+}
+
+#[test]
 fn port_that_is_not_http_is_noted_once() {
     let world = started("warnings-port");
     let port = free_port();
