@@ -27,6 +27,7 @@ use crate::warnings;
 use apply::Rollout;
 use aurora_base::rng::Rng;
 use aurora_thrift::service::{Request, ScheduleCronJob};
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -208,13 +209,14 @@ fn plan_all(
 ) -> Outcome<(Vec<Step>, Vec<Leftover>)> {
     let (mut steps, mut problems) = (Vec::new(), Vec::new());
     let keys = Vec::from_iter(file.jobs.iter().map(|(key, _)| key.clone()));
+    let mut warned = BTreeSet::new();
     for (key, job) in file.jobs {
         let mut step = Step::new(key.clone(), job);
         step.is_rerun = file.rerun.contains(&key);
         step.siblings = key.sibling_names(&keys);
         step.application_name = Some(file.application.name.clone());
         let planned = step.plan(session, (!args.dry_run).then_some(timeout), true);
-        print_job_warnings(session, planned.as_ref().unwrap_or(&step));
+        print_job_warnings(session, planned.as_ref().unwrap_or(&step), &mut warned);
         let planned = planned.and_then(|step| uploads::check(session, step));
         // The scheduler judges each job alone, but an earlier step may free the room that this one needs.
         match planned.and_then(|step| fit::check(step, &steps)) {
@@ -281,9 +283,11 @@ fn plan_all(
 }
 
 /// A step whose plan has failed has no deployed job, so it gets all warnings. One of them may explain the failure.
-fn print_job_warnings(session: &mut Session<'_, '_>, step: &Step) {
+fn print_job_warnings(session: &mut Session<'_, '_>, step: &Step, printed: &mut BTreeSet<String>) {
     for warning in warnings::on_load(&step.job, step.deployed()) {
-        session.ctx.print_error_block(&warning);
+        if printed.insert(warning.clone()) {
+            session.ctx.print_error_block(&warning);
+        }
     }
 }
 
