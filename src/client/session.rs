@@ -340,10 +340,10 @@ impl<'w, 'a> Session<'w, 'a> {
         source: &JobSource<'_>,
     ) -> Outcome<LoadedJob> {
         let mut job = self.read_unpacked_job(key, source)?;
-        let printed = warnings::on_load(&job, None);
+        let printed = warnings::lines_on_load(&job, None);
         files::pack(self, source.file, &mut job)?;
         // Only packing reads the templates, which decide whether a port is used.
-        for warning in warnings::on_load(&job, None) {
+        for warning in warnings::lines_on_load(&job, None) {
             if !printed.contains(&warning) {
                 self.ctx.warn(&warning);
             }

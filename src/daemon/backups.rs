@@ -23,7 +23,7 @@ pub(crate) struct BackupPlan {
 }
 
 /// Writes the automatic backups until the shutdown.
-pub(super) fn start_periodic(services: &Services) {
+pub(super) fn start_periodic_backups(services: &Services) {
     let services = services.clone();
     rt::spawn("periodic backups", async move {
         let running = services.backups.run_periodically(&services.scheduler);
@@ -73,7 +73,7 @@ impl BackupPlan {
                 "This replica's log differs from the others': one of their directories was restored from an old copy. \
                  Stop this scheduler, move its log aside ({}), and start it again: it rejoins automatically. Keep the \
                  old log: it may hold changes that the others have lost",
-                self.move_command("aside")
+                self.move_log_aside_command("aside")
             )
         } else {
             format!(
@@ -95,7 +95,7 @@ impl BackupPlan {
     }
 
     /// Returns the shell command that moves the current log aside, so that a new log can be created.
-    fn move_command(&self, suffix: &str) -> String {
+    fn move_log_aside_command(&self, suffix: &str) -> String {
         let path = self.log.display();
         if !self.log.join(LOG_KEYS_DIRECTORY).is_dir() {
             return format!("mv {path} {path}.{suffix}");
@@ -121,7 +121,7 @@ impl BackupPlan {
                      restore it: {}; aurora-log initialize --path={path}; start the scheduler; \
                      aurora_admin scheduler_restore {} {name}",
                     header.tasks,
-                    self.move_command("damaged"),
+                    self.move_log_aside_command("damaged"),
                     self.options.cluster
                 )
             }

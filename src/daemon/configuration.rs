@@ -341,7 +341,7 @@ fn as_service<T>(unit: &Unit, user: Uid, work: impl FnOnce() -> T) -> io::Result
     let user = User::from_uid(user)?.filter(|it| uid.is_root() && it.uid != uid);
     let directory = std::env::current_dir();
     std::env::set_current_dir("/")?;
-    let switched = user.as_ref().map_or(Ok(()), |it| switch_to(it, unit));
+    let switched = user.as_ref().map_or(Ok(()), |it| switch_to_user(it, unit));
     let result = switched.map(|()| work());
     // A failed switch of the user may have changed some of the process's user and group IDs.
     let restored = user.map_or(Ok(()), |_| {
@@ -357,7 +357,7 @@ fn as_service<T>(unit: &Unit, user: Uid, work: impl FnOnce() -> T) -> io::Result
     result
 }
 
-fn switch_to(user: &User, unit: &Unit) -> io::Result<()> {
+fn switch_to_user(user: &User, unit: &Unit) -> io::Result<()> {
     let own = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
     setgroups(&[own, unit.groups()].concat())?;
     // The configuration check runs a shell script that this user may own, so the shell must not be able to regain root.

@@ -61,20 +61,20 @@ pub(super) fn prepare_directory(log: &Path, is_packaged: bool) -> io::Result<()>
 
 /// Symlinks each key that `log` lacks to the same key in `state`, so that the keys from a join or a restore replace the
 /// keys that the package generated.
-pub(super) fn link_all(log: &Path, state: &Path) -> io::Result<()> {
+pub(super) fn link_missing_keys(log: &Path, state: &Path) -> io::Result<()> {
     chown_to_scheduler(log, state)?;
     if !log.exists() {
         return Ok(());
     }
     prepare_directory(log, true)?;
     for name in [AGENT_KEY, REPLICA_KEY] {
-        link(&keys::file_of_log(log, name), state)?;
+        link_missing_key(&keys::file_of_log(log, name), state)?;
     }
     Ok(())
 }
 
 /// Makes a missing `key` a link to the key of that name in `state`, if there is one. Returns the target.
-fn link(key: &Path, state: &Path) -> io::Result<Option<PathBuf>> {
+fn link_missing_key(key: &Path, state: &Path) -> io::Result<Option<PathBuf>> {
     let (Some(directory), Some(name)) = (key.parent(), key.file_name()) else {
         return Ok(None);
     };
@@ -89,7 +89,7 @@ fn link(key: &Path, state: &Path) -> io::Result<Option<PathBuf>> {
 
 /// Creates the key file `key` of `log`, unless it exists. The packaged scheduler's log gets a link to the key in its
 /// `state` directory, which the host's agent reads too.
-pub(super) fn provide(
+pub(super) fn ensure_key_file(
     log: &Path,
     key: &Path,
     kind: KeyKind,
@@ -99,7 +99,8 @@ pub(super) fn provide(
         return Ok(KeyOrigin::Existing);
     }
     if let Some(state) = state {
-        let linked = link(key, state).map_err(|error| format!("{}: {error}", key.display()))?;
+        let linked =
+            link_missing_key(key, state).map_err(|error| format!("{}: {error}", key.display()))?;
         if let Some(packaged) = linked {
             return Ok(KeyOrigin::Linked(packaged));
         }

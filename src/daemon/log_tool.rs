@@ -37,16 +37,16 @@ struct PackagedScheduler<'a> {
 }
 
 impl PackagedScheduler<'_> {
-    fn uses(self, log: &Path) -> bool {
+    fn uses_log(self, log: &Path) -> bool {
         let resolve = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
         resolve(log) == resolve(self.log)
     }
 
     /// Whether a new log may be meant for the packaged scheduler. An operator may initialize the log before setting the
     /// flag.
-    fn may_use(self, log: &Path) -> bool {
+    fn may_use_log(self, log: &Path) -> bool {
         let owner = |path: &Path| std::fs::metadata(path).map(|it| it.uid()).ok();
-        self.uses(log)
+        self.uses_log(log)
             || owner(log) == owner(self.state) && !aurora_replog::is_initialized(self.log)
     }
 }
@@ -78,12 +78,12 @@ fn initialize_for(
         args.insert(1, format!("--path={}", packaged.log.display()));
         packaged.log.to_owned()
     });
-    if packaged.uses(&path) {
+    if packaged.uses_log(&path) {
         // Ignore the error: `run` below reports a directory that it cannot use.
         drop(log_keys::chown_to_scheduler(&path, packaged.state));
     }
     let status = run(&args, Some(packaged), out, err);
-    if status == exit::OK && !packaged.uses(&path) {
+    if status == exit::OK && !packaged.uses_log(&path) {
         writeln!(
             err,
             "Warning: this host's scheduler does not use {}: its -native_log_file_path is {}. To initialize that \
@@ -122,7 +122,9 @@ fn run(
     let Some(path) = path_of(args) else {
         return status;
     };
-    let state = packaged.filter(|it| it.may_use(&path)).map(|it| it.state);
+    let state = packaged
+        .filter(|it| it.may_use_log(&path))
+        .map(|it| it.state);
     if let Err(reason) = provide_keys(&path, state, out) {
         writeln!(err, "aurora-log: initialized the log, but {reason}").unwrap_or_default();
         return exit::FAILED;
@@ -145,7 +147,7 @@ fn provide_keys(log: &Path, state: Option<&Path>, out: &mut dyn Write) -> Result
             "the key that all replicas of this log share: copy it to the other schedulers, not to agents",
         ),
     ] {
-        let provided = log_keys::provide(log, &key, kind, state)
+        let provided = log_keys::ensure_key_file(log, &key, kind, state)
             .map_err(|reason| format!("failed to generate the {kind}: {reason}"))?;
         let written = match provided {
             KeyOrigin::Existing => Ok(()),

@@ -521,7 +521,7 @@ fn loop_options(
 /// report to the service manager.
 fn watch(plan: &SchedulerPlan, services: &Services, notifier: Notifier) {
     let (handle, log, shutdown) = (&services.scheduler, &services.log, &services.shutdown);
-    super::backups::start_periodic(services);
+    super::backups::start_periodic_backups(services);
     super::cluster_backup::start(plan, services);
     let (key, agents_key) = plan.agents_key.clone();
     stats::global().text("agent_key_fingerprint", &key.fingerprint());

@@ -38,7 +38,10 @@ fn selected_jobs(session: &mut Session<'_, '_>, args: &DataBackup) -> Outcome<Ve
 }
 
 /// Returns the directories that the jobs own or share.
-fn directories_of(session: &mut Session<'_, '_>, jobs: &[ClusterJob]) -> Outcome<Vec<DataStatus>> {
+fn data_directories_of(
+    session: &mut Session<'_, '_>,
+    jobs: &[ClusterJob],
+) -> Outcome<Vec<DataStatus>> {
     let mut used = BTreeSet::new();
     for key in jobs {
         let found = versions(session, key)?;
@@ -59,7 +62,7 @@ fn backup_job(cluster: &str, directory: &DataStatus) -> Option<ClusterJob> {
     Some(ClusterJob { cluster, job })
 }
 
-fn label(directory: &DataStatus) -> String {
+fn directory_label(directory: &DataStatus) -> String {
     let name = super::data::text(&directory.name);
     let job = job_of(directory);
     let job = job.map(|it| it.to_string()).unwrap_or_default();
@@ -97,7 +100,7 @@ pub(super) fn start_round(
 pub(super) fn run(session: &mut Session<'_, '_>, args: &DataBackup) -> Outcome {
     let selected = selected_jobs(session, args)?;
     let cluster = &selected[0].cluster;
-    let directories = directories_of(session, &selected)?;
+    let directories = data_directories_of(session, &selected)?;
     let jobs = BTreeSet::from_iter(directories.iter().filter_map(|it| backup_job(cluster, it)));
     let jobs = Vec::from_iter(jobs);
     if jobs.is_empty() {
@@ -110,7 +113,7 @@ pub(super) fn run(session: &mut Session<'_, '_>, args: &DataBackup) -> Outcome {
         if directory.backup_job.is_none() && directory.needs_backup == Some(true) {
             session.ctx.warn(&format!(
                 "{} has no Backup, and is not saved.",
-                label(directory)
+                directory_label(directory)
             ));
         }
     }
@@ -119,21 +122,28 @@ pub(super) fn run(session: &mut Session<'_, '_>, args: &DataBackup) -> Outcome {
     start_round(session, &jobs, directories[0].has_rounds == Some(true))?;
     let mut failures = backups::await_round(session, &jobs, &earlier)?;
     let mut saved = Vec::new();
-    for directory in directories_of(session, &selected)? {
+    for directory in data_directories_of(session, &selected)? {
         let Some(key) = backup_job(cluster, &directory) else {
             continue;
         };
-        let is_same = |it: &&DataStatus| label(it) == label(&directory);
+        let is_same = |it: &&DataStatus| directory_label(it) == directory_label(&directory);
         let before = directories
             .iter()
             .find(is_same)
             .and_then(|it| it.backup_timestamp_ms);
         if let Some(fault) = &directory.backup_fault {
             let output = backups::last_output(session, &key);
-            let message = || format!("{} has no good copy: {fault}.{output}", label(&directory));
+            let message = || {
+                format!(
+                    "{} has no good copy: {fault}.{output}",
+                    directory_label(&directory)
+                )
+            };
             failures.entry(key).or_insert_with(message);
         } else if directory.backup_timestamp_ms != before {
-            session.ctx.print(&format!("Saved {}.", label(&directory)));
+            session
+                .ctx
+                .print(&format!("Saved {}.", directory_label(&directory)));
             saved.push(json!({
                 "job": job_of(&directory).map(|it| format!("{cluster}/{it}")), "instance": directory.instance,
                 "name": directory.name, "backup_time_ms": directory.backup_timestamp_ms,
@@ -147,7 +157,7 @@ pub(super) fn run(session: &mut Session<'_, '_>, args: &DataBackup) -> Outcome {
         } else if !failures.contains_key(&key) {
             session.ctx.warn(&format!(
                 "{} was not saved, because that instance is not running.",
-                label(&directory)
+                directory_label(&directory)
             ));
         }
     }

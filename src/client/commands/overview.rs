@@ -194,7 +194,7 @@ fn details(status: &JobStatus, zone: &TimeZone) -> Vec<String> {
             .requests
             .as_ref()
             .filter(|it| it.count > 0)
-            .map(requests),
+            .map(describe_requests),
     );
     if let Some(at) = status.next_cron_run_ms {
         all.push(format!(
@@ -209,7 +209,7 @@ fn details(status: &JobStatus, zone: &TimeZone) -> Vec<String> {
     all
 }
 
-fn requests(requests: &JobRequests) -> String {
+fn describe_requests(requests: &JobRequests) -> String {
     let share = |count: i64| format::percent(count.unsigned_abs(), requests.count.unsigned_abs());
     let rate = format::rate(requests.count as f64 / requests.period_secs);
     let mut text = format!("requests: {rate}");

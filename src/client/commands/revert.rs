@@ -44,7 +44,7 @@ fn revert_job(session: &mut Session<'_, '_>, name: &str, args: &JobRevert) -> Ou
     let key = resolve(session, &name)?;
     let plan_error = match plan::revert::plan(session, &key, args.version, None) {
         Ok(step) => {
-            prepare(session, &mut [step], args)?;
+            show_plan_and_build(session, &mut [step], args)?;
             None
         }
         Err(error) if args.dry_run => return Err(error),
@@ -55,7 +55,7 @@ fn revert_job(session: &mut Session<'_, '_>, name: &str, args: &JobRevert) -> Ou
         return Ok(Exit::Ok);
     }
     let decision = UndoneJob {
-        update: start(session, &key, args.version)?,
+        update: start_revert(session, &key, args.version)?,
         ..UndoneJob::default()
     };
     if let Some(reason) = plan_error {
@@ -108,7 +108,7 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
             .filter(|(found, _)| is_skipped_service(found));
         uncertain.extend(skipped.map(|(_, key)| key));
         changed
-            .map(|(found, key)| (key.clone(), decide_in_client(found)))
+            .map(|(found, key)| (key.clone(), decide_revert_without_scheduler(found)))
             .collect()
     };
     let mut steps = Vec::new();
@@ -121,7 +121,7 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
         )?);
     }
     if !steps.is_empty() {
-        prepare(session, &mut steps, args)?;
+        show_plan_and_build(session, &mut steps, args)?;
         if last.is_undoable && !args.dry_run {
             let messages;
             (decisions, messages) = request(session, false)?;
@@ -136,7 +136,7 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
         )));
     }
     if !args.dry_run {
-        complete(session, decisions, last.is_undoable)?;
+        complete_reverts(session, decisions, last.is_undoable)?;
     }
     require_none_skipped(&uncertain)
 }
@@ -156,7 +156,7 @@ fn require_none_skipped(skipped: &[&ClusterJob]) -> Outcome {
 }
 
 /// Waits for the reverts of a file's jobs. First starts each revert in turn, unless the scheduler `has_started` them.
-fn complete(
+fn complete_reverts(
     session: &mut Session<'_, '_>,
     mut decisions: UndoDecisions,
     has_started: bool,
@@ -164,7 +164,7 @@ fn complete(
     let mut reverted = Vec::new();
     for (key, decision) in &mut decisions {
         if !has_started {
-            decision.update = start(session, key, decision.version)?;
+            decision.update = start_revert(session, key, decision.version)?;
         }
         reverted.push(key.to_string());
         session.ctx.report("reverted", reverted.clone());
@@ -192,7 +192,7 @@ fn is_skipped_service(found: &GetJobVersionsResult) -> bool {
     revertible_kind(found) == Some(Kind::Service) && !is_earlier_version_certain(found)
 }
 
-fn decide_in_client(found: &GetJobVersionsResult) -> UndoneJob {
+fn decide_revert_without_scheduler(found: &GetJobVersionsResult) -> UndoneJob {
     let is_certain = revertible_kind(found).is_some_and(|it| it != Kind::Batch)
         && is_earlier_version_certain(found);
     let obstacle =
@@ -220,7 +220,11 @@ fn report_unreverted(session: &mut Session<'_, '_>, decisions: &mut UndoDecision
 }
 
 /// Shows the plan, and provides the builds of the target versions, which a host may have removed or never had.
-fn prepare(session: &mut Session<'_, '_>, steps: &mut [Step], args: &JobRevert) -> Outcome<()> {
+fn show_plan_and_build(
+    session: &mut Session<'_, '_>,
+    steps: &mut [Step],
+    args: &JobRevert,
+) -> Outcome<()> {
     image_users::plan(session, steps);
     session.ctx.report("jobs", render::json(steps, &[]));
     // Scripts read the first message of the JSON report.
@@ -250,7 +254,7 @@ fn prepare(session: &mut Session<'_, '_>, steps: &mut [Step], args: &JobRevert) 
 }
 
 /// Reverts one job. Returns the key of the job update, if the revert needs an update.
-fn start(
+fn start_revert(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     version: Option<i32>,

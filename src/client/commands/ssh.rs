@@ -89,7 +89,12 @@ impl SandboxLocations {
     }
 
     /// Returns the shell command for [`SshTarget::enter`]. Task IDs are unique, so a wrong root matches no directory.
-    fn enter(&self, task: &str, agent: Option<&String>, config: Option<&TaskConfig>) -> String {
+    fn enter_sandbox_command(
+        &self,
+        task: &str,
+        agent: Option<&String>,
+        config: Option<&TaskConfig>,
+    ) -> String {
         let mut run = self.run.clone();
         if let Some(Ok(config)) = config.map(aurora_thrift::convert::task_config)
             && config.runtime.has_clean_workdir
@@ -116,7 +121,7 @@ impl SshTarget {
     fn new(task: AssignedTask, layout: &SandboxLocations) -> Option<Self> {
         let id = task.task_id?;
         Some(Self {
-            enter: layout.enter(&id, task.slave_id.as_ref(), task.task.as_ref()),
+            enter: layout.enter_sandbox_command(&id, task.slave_id.as_ref(), task.task.as_ref()),
             id,
             has_private_network: task.task.as_ref().is_some_and(has_private_network),
             role: task.task?.job?.role?,

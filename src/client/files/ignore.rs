@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 pub(super) const FILE_NAME: &str = ".auroraignore";
 
 /// The dependency directories that a build creates itself.
-pub(super) const DEPENDENCIES: [&str; 2] = ["node_modules", ".venv"];
+pub(super) const DEPENDENCY_DIRECTORIES: [&str; 2] = ["node_modules", ".venv"];
 
 /// The patterns of one ignore file.
 pub(super) struct IgnoreFile {
@@ -36,7 +36,8 @@ impl IgnoreFile {
     }
 
     pub(super) fn dependencies() -> Self {
-        Self::parse(&DEPENDENCIES.join("\n"), Path::new("")).expect("the patterns are valid")
+        Self::parse(&DEPENDENCY_DIRECTORIES.join("\n"), Path::new(""))
+            .expect("the patterns are valid")
     }
 
     /// Reads the `.auroraignore` in `directory`. A missing file has no patterns.
@@ -47,7 +48,7 @@ impl IgnoreFile {
     }
 
     /// Reads the `.gitignore` in `directory`. As in Git, an invalid pattern matches nothing.
-    pub(super) fn load_git(directory: &Path, base: &Path) -> Result<Self, String> {
+    pub(super) fn load_gitignore(directory: &Path, base: &Path) -> Result<Self, String> {
         let text = Self::read(&directory.join(".gitignore"))?;
         let lines = text.split('\n').flat_map(|it| Self::parse(it, base));
         Ok(Self {
@@ -144,7 +145,7 @@ impl Pattern {
         let glob = directory.unwrap_or(glob);
         let is_anchored = glob.contains('/');
         let glob = glob.strip_prefix('/').unwrap_or(glob);
-        let literals = literals(glob);
+        let literals = literal_parts(glob);
         // `**/` also matches no directory, so a slash is not required.
         let names = literals.iter().flat_map(|it| it.split('/'));
         Some(Self {
@@ -166,7 +167,7 @@ impl Pattern {
 }
 
 /// Returns the texts between the wildcards of a glob, up to its first character class.
-fn literals(glob: &str) -> Vec<String> {
+fn literal_parts(glob: &str) -> Vec<String> {
     let mut all = Vec::new();
     let mut current = String::new();
     let mut characters = glob.chars();

@@ -251,7 +251,7 @@ pub(crate) fn changes(
 }
 
 /// Returns a warning about the `deployed` files that still exist here, but that the job no longer uploads.
-pub(crate) fn newly_ignored(
+pub(crate) fn newly_ignored_warning(
     session: &mut Session<'_, '_>,
     job: &LoadedJob,
     deployed: &[String],
@@ -264,7 +264,7 @@ pub(crate) fn newly_ignored(
             .any(|it| it.tree.leaves_out(Path::new(path)))
     });
     removed.first()?;
-    review::shorten(&mut removed);
+    review::truncate_names(&mut removed);
     Some(format!(
         "these deployed files are no longer uploaded: {}. If the job needs one that Git ignores, name it or its \
          directory, as in files=['.', 'dist'].",

@@ -172,7 +172,7 @@ impl Contents {
             }
         };
         let pattern = literal_pattern(names.first()?);
-        shorten(&mut names);
+        truncate_names(&mut names);
         Some(format!(
             "not uploading files that Git tracks, because .gitignore matches them: {}. To upload one, add a line \
              such as !/{pattern} to .auroraignore. If the job does not need it, add that line without the !.",
@@ -287,7 +287,7 @@ impl<'a> Layout<'a> {
             for (hazard, mut names) in hazards {
                 // Never shorten the list of credentials, because the user must decide on each one.
                 if hazard != Hazard::Credential {
-                    shorten(&mut names);
+                    truncate_names(&mut names);
                 }
                 let (found, advice) = hazard.text();
                 warnings.push(format!(
@@ -301,12 +301,17 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns the warning about the uploaded files that the link to the data directory `name` replaces.
-    fn hidden_by(&self, name: &str, link: &DataLink, is_seeded: bool) -> Option<String> {
+    fn hidden_uploads_warning(
+        &self,
+        name: &str,
+        link: &DataLink,
+        is_seeded: bool,
+    ) -> Option<String> {
         let hidden = self.files().map(|it| it.0);
         let hidden = hidden.filter(|it| it.starts_with(&link.path) && !is_placeholder(it));
         let mut names = Vec::from_iter(hidden.map(|it| it.display().to_string()));
         names.first()?;
-        shorten(&mut names);
+        truncate_names(&mut names);
         if is_seeded {
             return Some(format!(
                 "these uploaded files are at the path of data '{name}', so no deploy updates them: {}. Move code and \
@@ -383,7 +388,7 @@ fn literal_pattern(path: &str) -> String {
     pattern
 }
 
-pub(super) fn shorten(names: &mut Vec<String>) {
+pub(super) fn truncate_names(names: &mut Vec<String>) {
     if names.len() > EXAMPLES_MAX {
         let more = names.split_off(EXAMPLES_MAX).len();
         names.push(format!("and {more} more"));
@@ -442,7 +447,7 @@ pub(super) fn check(job: &LoadedJob) -> Result<Vec<String>, String> {
     warnings.extend(Layout::of(inputs)?.warnings(&outputs));
     let model = runtime_config(Some(runtime)).unwrap_or_default();
     for (name, link) in model.data_links() {
-        warnings.extend(sandbox.hidden_by(name, link, model.has_clean_workdir));
+        warnings.extend(sandbox.hidden_uploads_warning(name, link, model.has_clean_workdir));
     }
     Ok(warnings)
 }

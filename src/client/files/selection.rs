@@ -53,7 +53,7 @@ impl Selection {
     /// Runs Git instead of reading `.gitignore` files, for the parts of the upload that are in a checkout.
     pub(super) fn delegate_to_git(&mut self, omits_dependencies: bool) -> Result<(), String> {
         if omits_dependencies {
-            self.extra_patterns = &ignore::DEPENDENCIES;
+            self.extra_patterns = &ignore::DEPENDENCY_DIRECTORIES;
             self.git
                 .get_or_insert_default()
                 .push(IgnoreFile::dependencies());
@@ -77,7 +77,7 @@ impl Selection {
     }
 
     /// Returns a path in the upload as Git sees it.
-    fn real(&self, source: &Path) -> PathBuf {
+    fn resolved_path(&self, source: &Path) -> PathBuf {
         let below = source.strip_prefix(&self.source).into_iter().flatten();
         self.real_source.iter().chain(below).collect()
     }
@@ -89,9 +89,9 @@ impl Selection {
     /// Adds the ignore files of `directory`. `name` is the directory's path as `.auroraignore` patterns match it.
     pub(super) fn enter(&mut self, directory: &Path, name: &Path) -> Result<(), String> {
         self.own.push(IgnoreFile::load(directory, name)?);
-        let real = self.real(directory);
+        let real = self.resolved_path(directory);
         if let Some(files) = &mut self.git {
-            files.push(IgnoreFile::load_git(directory, &real)?);
+            files.push(IgnoreFile::load_gitignore(directory, &real)?);
         }
         if let Some(checkouts) = &mut self.checkouts {
             let ignored = checkout::is_root(&real)
@@ -124,7 +124,7 @@ impl Selection {
             Some(false) => return Inclusion::Included,
             None => {}
         }
-        let real = self.real(source);
+        let real = self.resolved_path(source);
         if self.job_file.as_ref() == Some(&real) {
             return Inclusion::Excluded;
         }
@@ -174,7 +174,7 @@ fn git_files_above(base: &Path, path: &Path) -> Result<(Vec<IgnoreFile>, bool), 
     for pair in below_top.windows(2).rev() {
         let child = pair[0];
         let directory = pair[1];
-        files.push(IgnoreFile::load_git(directory, directory)?);
+        files.push(IgnoreFile::load_gitignore(directory, directory)?);
         if ignore::excludes(&files, child, child.is_dir()) == Some(true) {
             // Rules that ignore a whole directory do not apply to its contents. For example, a repository in the home
             // directory may ignore every project.

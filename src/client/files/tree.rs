@@ -268,10 +268,11 @@ impl Tree {
             selection.add_default(IgnoreFile::finder());
         }
         // If the job explicitly names `node_modules`, `.venv` or a path in them, do not omit dependencies.
-        let names_dependencies = self
-            .name
-            .iter()
-            .any(|it| ignore::DEPENDENCIES.iter().any(|name| it == *name));
+        let names_dependencies = self.name.iter().any(|it| {
+            ignore::DEPENDENCY_DIRECTORIES
+                .iter()
+                .any(|name| it == *name)
+        });
         let omits_dependencies = self.omits_dependencies && !names_dependencies;
         let delegates_to_git = self.uses_gitignore && self.has_clean_upload();
         if omits_dependencies && !delegates_to_git {

@@ -90,7 +90,7 @@ impl LoadResponse {
     pub fn warnings(&self) -> Vec<String> {
         let mut all = self.file_warnings.clone();
         for job in &self.jobs {
-            all.extend(crate::warnings::on_load(job, None));
+            all.extend(crate::warnings::lines_on_load(job, None));
         }
         all
     }

@@ -53,7 +53,7 @@ pub(crate) struct Leftover {
 }
 
 impl Leftover {
-    pub(crate) fn note_major_changes(&mut self, session: &mut Session<'_, '_>) {
+    pub(crate) fn collect_removal_consequences(&mut self, session: &mut Session<'_, '_>) {
         let found = versions(session, &self.key).ok().flatten();
         let current = found.as_ref().and_then(current_version);
         let old = current.map(job_runtime).unwrap_or_default();

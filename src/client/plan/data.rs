@@ -7,7 +7,7 @@ use super::step::{Action, Kind, Step};
 use crate::convert;
 use crate::session::Session;
 use aurora_model::{Incoming, JobKey};
-use aurora_policy::update::consequences::{detached_data, vanished_data};
+use aurora_policy::update::consequences::{describe_detached_data, describe_vanished_data};
 use aurora_thrift::api::{DataDirectory, DataStatus, DataUsage, JobConfiguration, ListData};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -185,7 +185,7 @@ fn declared_before(step: &Step) -> BTreeSet<&str> {
 fn detached(step: &Step) -> Vec<String> {
     declared_before(step)
         .difference(&declared(&step.job.config))
-        .map(|name| detached_data(name))
+        .map(|name| describe_detached_data(name))
         .collect()
 }
 
@@ -255,7 +255,7 @@ impl Context<'_> {
                 .collect();
             if old.is_empty() {
                 return (step.kind == Kind::Service && before.contains(name))
-                    .then(|| vanished_data(name));
+                    .then(|| describe_vanished_data(name));
             }
             let old = Vec::from_iter(old).join(", ");
             if step

@@ -20,7 +20,7 @@ pub(crate) fn warn_about_files(
     key: &ClusterJob,
     instances: Vec<i32>,
 ) -> Outcome<()> {
-    inspect(
+    fetch_inspected_problems(
         session,
         key,
         instances,
@@ -34,7 +34,7 @@ pub(crate) fn warn_about_new_service(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
 ) -> Outcome<()> {
-    inspect(
+    fetch_inspected_problems(
         session,
         key,
         Vec::new(),
@@ -45,10 +45,15 @@ pub(crate) fn warn_about_new_service(
 /// Names the files of a kept working directory that do not have the version of the release that was just applied.
 pub(crate) fn warn_about_conflicts(session: &mut Session<'_, '_>, key: &ClusterJob) {
     // Ignore errors: the command has succeeded, and `aurora doctor` shows the same note.
-    drop(inspect(session, key, Vec::new(), &[CONFLICT_NOTE]));
+    drop(fetch_inspected_problems(
+        session,
+        key,
+        Vec::new(),
+        &[CONFLICT_NOTE],
+    ));
 }
 
-fn inspect(
+fn fetch_inspected_problems(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     instances: Vec<i32>,
@@ -77,7 +82,7 @@ pub(super) fn warn(
     for note in found.notes {
         let is_wanted = note.kind.as_deref().is_some_and(|it| kinds.contains(&it));
         if is_wanted && note.subject == Some(key.job.to_string()) {
-            print(session, note);
+            print_problem(session, note);
         }
     }
     Ok(())
@@ -106,13 +111,13 @@ pub(crate) fn warn_about_clusters(session: &mut Session<'_, '_>, steps: &[Step])
             let is_critical = problem.severity.as_deref() == Some(Severity::Critical.name());
             let runs_twice = kind == ProblemKind::FormerScheduler.name() && is_critical;
             if runs_twice || kind == OUTDATED_ROUTES_NOTE && has_public_port {
-                print(session, problem);
+                print_problem(session, problem);
             }
         }
     }
 }
 
-fn print(session: &mut Session<'_, '_>, problem: Problem) {
+fn print_problem(session: &mut Session<'_, '_>, problem: Problem) {
     let summary = problem.summary.unwrap_or_default();
     let cause = problem
         .detail

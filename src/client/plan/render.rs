@@ -29,7 +29,7 @@ pub(crate) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> Vec<L
         if step.action.is_change() && !step.fields.is_empty() {
             lines.extend(fields::lines(&step.fields, 6));
         }
-        lines.extend(attention(&step.major_changes));
+        lines.extend(attention_lines(&step.major_changes));
         for warning in step
             .warnings
             .iter()
@@ -47,12 +47,12 @@ pub(crate) fn plan(steps: &[Step], leftovers: &[Leftover], prune: bool) -> Vec<L
         let is_removed = prune && leftover.is_prunable;
         let color = if is_removed { Color::Red } else { Color::Plain };
         lines.push((color, format!("  {line}")));
-        lines.extend(attention(&leftover.major_changes));
+        lines.extend(attention_lines(&leftover.major_changes));
     }
     lines
 }
 
-fn attention(changes: &[String]) -> impl Iterator<Item = (Color, String)> {
+fn attention_lines(changes: &[String]) -> impl Iterator<Item = (Color, String)> {
     changes
         .iter()
         .map(|it| (Color::Red, format!("      Attention: {it}")))

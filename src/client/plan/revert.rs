@@ -72,7 +72,7 @@ pub(crate) fn plan(
     ));
     step.warnings = planned.warnings;
     step.versions = Some(found);
-    step.note_major_changes();
+    step.collect_update_consequences();
     step.add_job_warnings(&wanted);
     Ok(step)
 }

@@ -13,7 +13,11 @@ use aurora_thrift::service::Request;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Adds each warning to the first job that uses the secret.
-pub(crate) fn plan(session: &mut Session<'_, '_>, application: &Application, steps: &mut [Step]) {
+pub(crate) fn add_secret_warnings(
+    session: &mut Session<'_, '_>,
+    application: &Application,
+    steps: &mut [Step],
+) {
     warn_about_unused(session, application, steps);
     let mut checked = BTreeSet::new();
     for step in steps.iter_mut().filter(|it| it.action.is_change()) {
@@ -23,12 +27,12 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, application: &Application, ste
             continue;
         }
         let cluster = step.scope().0;
-        let secrets = list(session, step);
+        let secrets = list_secrets(session, step);
         let mut by_owner: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for secret in &secrets {
             if let Some(name) = secret.key.as_ref().and_then(|it| it.name.as_ref())
                 && names.contains(name)
-                && let Some(owner) = other_owner(session, &cluster, application, secret)
+                && let Some(owner) = other_application_using(session, &cluster, application, secret)
             {
                 by_owner.entry(owner).or_default().push(name);
             }
@@ -45,7 +49,7 @@ pub(crate) fn plan(session: &mut Session<'_, '_>, application: &Application, ste
 }
 
 /// Returns nothing on an error, because a deploy needs no permission to list secrets.
-fn list(session: &mut Session<'_, '_>, step: &Step) -> Vec<SecretSummary> {
+fn list_secrets(session: &mut Session<'_, '_>, step: &Step) -> Vec<SecretSummary> {
     let (cluster, role, environment) = step.scope();
     let request = Request::ListSecrets(Box::new(ListSecrets {
         role: Some(role),
@@ -84,7 +88,7 @@ fn warn_about_unused(session: &mut Session<'_, '_>, application: &Application, s
         let mut wanted = steps.iter().flat_map(|it| it.runtime.secret_refs());
         wanted.any(|it| it.name == name)
     };
-    let secrets = list(session, first)
+    let secrets = list_secrets(session, first)
         .into_iter()
         .filter(|it| it.jobs.is_empty());
     let names = secrets.filter_map(|it| it.key?.name);
@@ -109,7 +113,7 @@ fn secret_names(step: &Step) -> BTreeSet<String> {
 }
 
 /// Returns another application that uses the secret, unless `application` already uses the secret too.
-fn other_owner(
+fn other_application_using(
     session: &mut Session<'_, '_>,
     cluster: &str,
     application: &Application,

@@ -38,7 +38,7 @@ fn new_domain_owner<'s>(step: &Step, others: &'s [Step]) -> Option<&'s str> {
 
 /// Gives each step the names of the changed jobs that are still to be deployed. Unchanged jobs are recorded before any
 /// change is applied.
-pub(crate) fn list_remaining(steps: &mut [Step]) {
+pub(crate) fn record_remaining_jobs(steps: &mut [Step]) {
     for at in 0..steps.len() {
         let first = if steps[at].action.is_change() { at } else { 0 };
         let changes = steps[first..].iter().filter(|it| it.action.is_change());

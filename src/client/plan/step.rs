@@ -272,7 +272,7 @@ impl Step {
             super::notes::warn_about_files(session, &self.key, Vec::new())?;
         }
         if self.action.is_change() {
-            self.note_major_changes();
+            self.collect_update_consequences();
         }
         super::overlap::annotate(session, self)
     }
@@ -295,12 +295,12 @@ impl Step {
 
     /// Adds the lines of the table of warnings. `wanted` is the task as the scheduler has completed it.
     pub(super) fn add_job_warnings(&mut self, wanted: &TaskConfig) {
-        let lines = warnings::in_plan(&self.job, wanted, self.deployed());
+        let lines = warnings::lines_in_plan(&self.job, wanted, self.deployed());
         self.warnings.extend(lines.warnings);
         self.hints.extend(lines.notes);
     }
 
-    pub(super) fn note_major_changes(&mut self) {
+    pub(super) fn collect_update_consequences(&mut self) {
         let current = self.versions.as_ref().and_then(current_version);
         let exists = self.action != Action::Create || self.recorded_application().is_some();
         self.major_changes = match current

@@ -19,8 +19,11 @@ pub(crate) fn check(session: &mut Session<'_, '_>, mut step: Step) -> Outcome<St
         if step.job.job["clean_upload"] == true
             && current.is_some_and(|it| !job_runtime(it).has_clean_workdir)
         {
-            step.warnings
-                .extend(files::newly_ignored(session, &step.job, &digests(current)));
+            step.warnings.extend(files::newly_ignored_warning(
+                session,
+                &step.job,
+                &digests(current),
+            ));
         }
     }
     Ok(step)

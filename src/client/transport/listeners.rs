@@ -48,7 +48,7 @@ impl Listener {
             // The name of a process need not be UTF-8.
             let status = fs::read(entry.path().join("status")).unwrap_or_default();
             let status = String::from_utf8_lossy(&status);
-            if !numbers(&status, "Uid:").any(|it| it == self.uid) {
+            if !status_field_values(&status, "Uid:").any(|it| it == self.uid) {
                 continue;
             }
             if self.is_confined(&status) {
@@ -73,8 +73,9 @@ impl Listener {
     fn is_confined(&self, status: &str) -> bool {
         // A container has its own PID namespace. Root's containers are mostly not tasks, and only root could check
         // them.
-        let is_container = self.uid == geteuid().as_raw() && numbers(status, "NSpid:").count() > 1;
-        is_container || numbers(status, "Groups:").any(|it| it == ISOLATED_GID)
+        let is_container =
+            self.uid == geteuid().as_raw() && status_field_values(status, "NSpid:").count() > 1;
+        is_container || status_field_values(status, "Groups:").any(|it| it == ISOLATED_GID)
     }
 
     fn is_open_in(&self, process: &Path) -> bool {
@@ -88,7 +89,7 @@ impl Listener {
 }
 
 /// Returns the values of a line of `/proc/PID/status`.
-fn numbers<'a>(status: &'a str, name: &str) -> impl Iterator<Item = u32> + use<'a> {
+fn status_field_values<'a>(status: &'a str, name: &str) -> impl Iterator<Item = u32> + use<'a> {
     let line = status.lines().find_map(|it| it.strip_prefix(name));
     let words = line.unwrap_or_default().split_whitespace();
     words.filter_map(|it| it.parse().ok())

@@ -5,10 +5,10 @@ use super::Job;
 /// Warns if a string `command` uses an unset `$PORT`, or seems to listen on the port that the forwarder holds.
 pub(super) fn wrong_port(job: &Job<'_>) -> Option<String> {
     let command = job.shell_command()?;
-    if reads_unset(job, command, "port") {
+    if reads_unset_variable(job, command, "port") {
         return Some("uses $port, which is empty. Write $PORT, in uppercase.".to_owned());
     }
-    if reads_unset(job, command, "PORT") {
+    if reads_unset_variable(job, command, "PORT") {
         let message = "uses $PORT, which aurora sets only with expose. Without it, a server may open its default port \
                        to the network. Add expose=8000, or another port.";
         return Some(message.to_owned());
@@ -28,7 +28,7 @@ pub(super) fn wrong_port(job: &Job<'_>) -> Option<String> {
 }
 
 /// Whether a command expands a variable that neither it nor its job sets. An image may set any variable.
-fn reads_unset(job: &Job<'_>, command: &str, variable: &str) -> bool {
+fn reads_unset_variable(job: &Job<'_>, command: &str, variable: &str) -> bool {
     if job.runs_as_built() || job.variables().contains(&variable) {
         return false;
     }

@@ -56,7 +56,7 @@ pub(super) fn hidden_path(job: &Job<'_>) -> Option<String> {
     if !job.is_cron() || job.runtime.backup.is_some() {
         return None;
     }
-    let view = isolation::view(job)?;
+    let view = isolation::effective_isolation(job)?;
     let words = invocation(job.first_cmdline()?)?;
     let is_home_empty = !job.runtime.has_build() && job.runtime.data.is_empty();
     let is_hidden = |it: &str| it.starts_with('/') && it != "/" && !view.shows(Path::new(it));

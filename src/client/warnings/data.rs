@@ -5,7 +5,7 @@ use aurora_model::software;
 use std::path::Path;
 
 /// Warns about each `Files` or secret file whose destination is in a data directory.
-pub(super) fn overwritten(job: &Job<'_>) -> Vec<String> {
+pub(super) fn files_in_data_directories(job: &Job<'_>) -> Vec<String> {
     let mut messages = Vec::new();
     for path in job.destinations() {
         // Data at a relative path has no mount point. It hides uploads instead, which the plan reports.

@@ -22,7 +22,7 @@ impl Layout {
     }
 }
 
-pub(super) fn without_data(job: &Job<'_>) -> Option<String> {
+pub(super) fn server_without_data(job: &Job<'_>) -> Option<String> {
     let is_server = job.task.is_service && job.source.has_expose;
     if !is_server || job.source.accepts_data_loss {
         return None;

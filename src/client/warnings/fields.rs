@@ -34,12 +34,12 @@ pub(super) fn notify_format(job: &Job<'_>) -> Option<String> {
     ))
 }
 
-pub(super) fn production(job: &Job<'_>) -> Option<String> {
+pub(super) fn deprecated_production(job: &Job<'_>) -> Option<String> {
     let message = "`production` is deprecated; set `tier` instead, for example tier = 'preferred'";
     (job.task.production && !job.source.has_tier).then(|| message.to_owned())
 }
 
-pub(super) fn ignored(job: &Job<'_>) -> Vec<String> {
+pub(super) fn ignored_fields(job: &Job<'_>) -> Vec<String> {
     let task = &job.fields.task;
     let executor = &job.fields.executor_config;
     let mut messages = Vec::new();

@@ -3,7 +3,7 @@
 use super::Job;
 
 /// File servers that serve the working directory, including hidden files, with their options for another directory.
-const SERVERS: [(&str, &[&str]); 4] = [
+const FILE_SERVERS: [(&str, &[&str]); 4] = [
     ("-m http.server", &["-d", "--directory"]),
     ("busybox httpd", &["-h"]),
     ("caddy file-server", &["-r", "--root"]),
@@ -17,7 +17,7 @@ pub(super) fn serves_private_files(job: &Job<'_>) -> Option<String> {
     }
     let contents = private_contents(job)?;
     let command = job.shell_command()?;
-    let (server, options) = SERVERS.into_iter().find(|it| command.contains(it.0))?;
+    let (server, options) = FILE_SERVERS.into_iter().find(|it| command.contains(it.0))?;
     let (before, after) = command.split_once(server)?;
     let mut arguments = after.split([' ', '=']);
     // PHP's router script decides what is served.

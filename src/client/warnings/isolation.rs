@@ -17,7 +17,7 @@ const OWN_PATHS: [&str; 6] = [
 ];
 
 /// Returns what the tasks of an isolated job see.
-pub(super) fn view(job: &Job<'_>) -> Option<Isolation> {
+pub(super) fn effective_isolation(job: &Job<'_>) -> Option<Isolation> {
     let mut view = job.runtime.isolation.clone()?;
     view.paths.extend(OWN_PATHS.map(str::to_owned));
     Some(view)
@@ -46,7 +46,7 @@ pub(super) fn mail_queue(job: &Job<'_>) -> Option<String> {
 
 pub(super) fn hidden_programs(job: &Job<'_>) -> Vec<String> {
     let mut messages = Vec::new();
-    let Some(view) = view(job) else {
+    let Some(view) = effective_isolation(job) else {
         return messages;
     };
     let mut search_paths = Vec::from_iter(job.runtime.env.get("PATH"));

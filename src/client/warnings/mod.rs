@@ -106,7 +106,10 @@ impl Warning {
 }
 
 /// Returns the lines for stderr about a loaded job. Without a `deployed` job to compare with, it returns all of them.
-pub(crate) fn on_load(loaded: &LoadedJob, deployed: Option<&JobConfiguration>) -> Vec<String> {
+pub(crate) fn lines_on_load(
+    loaded: &LoadedJob,
+    deployed: Option<&JobConfiguration>,
+) -> Vec<String> {
     let Some(job) = Job::loaded(loaded) else {
         return Vec::new();
     };
@@ -135,7 +138,7 @@ pub(crate) struct PlanLines {
 }
 
 /// `completed` is the job's task as the scheduler has completed it.
-pub(crate) fn in_plan(
+pub(crate) fn lines_in_plan(
     loaded: &LoadedJob,
     completed: &TaskConfig,
     deployed: Option<&JobConfiguration>,

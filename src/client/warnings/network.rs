@@ -5,7 +5,7 @@ use aurora_model::{DockerParameter, software};
 use aurora_thrift::api::{Container, Resource};
 
 /// Returns the last value of a Docker parameter.
-fn parameter<'a>(job: &Job<'a>, names: &[&str]) -> Option<&'a str> {
+fn docker_parameter<'a>(job: &Job<'a>, names: &[&str]) -> Option<&'a str> {
     let Some(Container::Docker(docker)) = &job.task.container else {
         return None;
     };
@@ -15,10 +15,10 @@ fn parameter<'a>(job: &Job<'a>, names: &[&str]) -> Option<&'a str> {
     last?.value.as_deref()
 }
 
-pub(super) fn shared(job: &Job<'_>) -> Option<String> {
+pub(super) fn shared_host_network(job: &Job<'_>) -> Option<String> {
     let runtime = &job.runtime;
     let is_chosen =
-        runtime.network.is_some() || parameter(job, &DockerParameter::NETWORK).is_some();
+        runtime.network.is_some() || docker_parameter(job, &DockerParameter::NETWORK).is_some();
     if !job.runs_as_built() || is_chosen || !runtime.blocked.is_empty() || runtime.expose.is_empty()
     {
         return None;
@@ -30,8 +30,10 @@ pub(super) fn shared(job: &Job<'_>) -> Option<String> {
 }
 
 pub(super) fn unreachable_container(job: &Job<'_>) -> Option<String> {
-    let network = parameter(job, &DockerParameter::NETWORK)?;
-    if network == "host" || job.runtime.expose.is_empty() || parameter(job, &["publish"]).is_some()
+    let network = docker_parameter(job, &DockerParameter::NETWORK)?;
+    if network == "host"
+        || job.runtime.expose.is_empty()
+        || docker_parameter(job, &["publish"]).is_some()
     {
         return None;
     }
@@ -40,7 +42,7 @@ pub(super) fn unreachable_container(job: &Job<'_>) -> Option<String> {
     Some(message.to_owned())
 }
 
-pub(super) fn unblocked(job: &Job<'_>) -> Option<String> {
+pub(super) fn unenforced_blocking(job: &Job<'_>) -> Option<String> {
     if job.runtime.blocked.is_empty() || job.runtime.has_private_network() {
         return None;
     }

@@ -17,7 +17,7 @@ pub(super) fn numeric_names(job: &Job<'_>) -> Vec<String> {
 }
 
 /// Warns about each `Expose` whose port is never passed to the task, which therefore cannot become ready.
-pub(super) fn unused(job: &Job<'_>) -> Vec<String> {
+pub(super) fn unused_exposed_ports(job: &Job<'_>) -> Vec<String> {
     let mut messages = Vec::new();
     if job.source.has_unread_templates {
         return messages;
@@ -35,7 +35,7 @@ pub(super) fn unused(job: &Job<'_>) -> Vec<String> {
     messages
 }
 
-pub(super) fn unused_announced(job: &Job<'_>) -> Option<String> {
+pub(super) fn unused_announced_port(job: &Job<'_>) -> Option<String> {
     let announce = job.fields.announce.as_ref()?;
     let primary = &announce.primary_port;
     if job.source.referenced_ports.contains(primary) || announce.portmap.contains_key(primary) {

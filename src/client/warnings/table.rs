@@ -49,7 +49,7 @@ pub const TABLE: &[Warning] = &[
         text: "the image or the port is that of a database, and no data directory keeps its files",
         output: Output::Sentence,
         repeat: Repeat::Always,
-        check: Check::One(database::without_data),
+        check: Check::One(database::server_without_data),
     },
     Warning {
         name: "served-directory",
@@ -93,21 +93,21 @@ pub const TABLE: &[Warning] = &[
         text: "no command, variable or template passes an exposed port to the task",
         output: Output::AfterKey,
         repeat: Repeat::OnChange(port_uses_differ),
-        check: Check::Many(ports::unused),
+        check: Check::Many(ports::unused_exposed_ports),
     },
     Warning {
         name: "unused-announced-port",
         text: "nothing uses the `primary_port` of `announce`",
         output: Output::Plain,
         repeat: Repeat::OnChange(port_uses_differ),
-        check: Check::One(ports::unused_announced),
+        check: Check::One(ports::unused_announced_port),
     },
     Warning {
         name: "production",
         text: "`production` is set without a `tier`",
         output: Output::AfterKey,
         repeat: Repeat::Once,
-        check: Check::One(fields::production),
+        check: Check::One(fields::deprecated_production),
     },
     Warning {
         name: "personal-path",
@@ -156,7 +156,7 @@ pub const TABLE: &[Warning] = &[
         text: "an upload or a secret file is written into a data directory",
         output: Output::AfterKey,
         repeat: Repeat::Always,
-        check: Check::Many(data::overwritten),
+        check: Check::Many(data::files_in_data_directories),
     },
     Warning {
         name: "single-file-data",
@@ -170,7 +170,7 @@ pub const TABLE: &[Warning] = &[
         text: "a field of Apache Aurora has no effect, such as `task_links`",
         output: Output::AfterKey,
         repeat: Repeat::Once,
-        check: Check::Many(fields::ignored),
+        check: Check::Many(fields::ignored_fields),
     },
     Warning {
         name: "dump-without-service",
@@ -184,7 +184,7 @@ pub const TABLE: &[Warning] = &[
         text: "an image with an exposed port uses the host's network by default",
         output: Output::PlanNote,
         repeat: Repeat::Once,
-        check: Check::One(network::shared),
+        check: Check::One(network::shared_host_network),
     },
     Warning {
         name: "unreachable-container",
@@ -198,7 +198,7 @@ pub const TABLE: &[Warning] = &[
         text: "an image's connections are not blocked, because it uses the host's network",
         output: Output::PlanNote,
         repeat: Repeat::Once,
-        check: Check::One(network::unblocked),
+        check: Check::One(network::unenforced_blocking),
     },
     Warning {
         name: "private-proxy",

@@ -48,8 +48,8 @@ fn names_are_unique() {
 #[test]
 fn templates_of_older_files_get_no_warning() {
     let template = json!({"command": "a", "env": {"FORMAT": "${LEVEL}"}});
-    assert!(on_load(&load_edition(1, &template), None).is_empty());
-    assert_eq!(on_load(&load_edition(2, &template), None).len(), 1);
+    assert!(lines_on_load(&load_edition(1, &template), None).is_empty());
+    assert_eq!(lines_on_load(&load_edition(2, &template), None).len(), 1);
 }
 
 #[test]
@@ -65,23 +65,28 @@ fn template_can_use_an_exposed_port() {
     let mut job = load(
         &json!({"image": "i", "service": true, "files": files, "expose": [{"name": "a", "port": 80}]}),
     );
-    assert!(on_load(&job, None).is_empty());
+    assert!(lines_on_load(&job, None).is_empty());
     job.source.has_unread_templates = false;
-    assert_eq!(on_load(&job, None).len(), 1);
+    assert_eq!(lines_on_load(&job, None).len(), 1);
     jobfile::templates::scan(&mut job, "f", b"{{thermos.ports[a]}}").unwrap();
-    assert!(on_load(&job, None).is_empty());
+    assert!(lines_on_load(&job, None).is_empty());
 }
 
 /// Returns all lines that a deploy of the job `new` prints while `old` is deployed.
 fn redeploy(old: &Value, new: &Value) -> Vec<String> {
     let deployed = load(old).config;
     let job = load(new);
-    let plan = in_plan(
+    let plan = lines_in_plan(
         &job,
         job.config.task_config.as_ref().unwrap(),
         Some(&deployed),
     );
-    [on_load(&job, Some(&deployed)), plan.warnings, plan.notes].concat()
+    [
+        lines_on_load(&job, Some(&deployed)),
+        plan.warnings,
+        plan.notes,
+    ]
+    .concat()
 }
 
 fn with(job: &Value, field: &str, value: &Value) -> Value {

@@ -217,7 +217,7 @@ impl Sender {
         let result = self.back_up(tables, keys, &mut state);
         let requested = state.requested.take();
         if let Err(error) = result {
-            let message = explain(&error);
+            let message = describe_error(&error);
             log::warn!("the cluster's backup failed: {message}");
             if requested.is_none()
                 || self.open(requested.as_ref()) == self.open(state.settings.as_ref())
@@ -298,7 +298,7 @@ impl Sender {
                 RetentionClass::Foreign
             }
         };
-        maintain(&restic, retention_class, state, tables.level());
+        maintain_repository(&restic, retention_class, state, tables.level());
         Ok(())
     }
 
@@ -323,21 +323,21 @@ impl Sender {
 }
 
 /// The backup has already been saved, so a failure of the maintenance does not cause new settings to be rejected.
-fn maintain(
+fn maintain_repository(
     restic: &Restic,
     retention_class: impl Fn(&Snapshot) -> RetentionClass,
     state: &mut ClusterBackup,
     level: u32,
 ) {
     if let Err(error) = restic.maintain(Retention::USUAL, retention_class, &mut state.record) {
-        let message = explain(&error);
+        let message = describe_error(&error);
         log::warn!("the maintenance of the cluster's repository failed: {message}");
         state.record = state.record.for_level(level);
         state.failure = Some(message);
     }
 }
 
-fn explain(error: &Error) -> String {
+fn describe_error(error: &Error) -> String {
     match error.fault {
         BackupFault::Other | BackupFault::Settings => hide(&error.detail).into_owned(),
         _ => hide(error.to_string().trim()).into_owned(),

@@ -12,7 +12,7 @@ const EXTENDED_STATES: &str = "/var/lib/apt/extended_states";
 const BASE_SYSTEM_CLASSES: [&str; 5] = ["required", "important", "standard", "kernel", "libs"];
 
 /// The output is empty on a host without dpkg.
-fn query() -> String {
+fn query_dpkg() -> String {
     let output = Command::new("dpkg-query")
         .args(["--show", DPKG_QUERY_FORMAT])
         .output();
@@ -45,13 +45,13 @@ fn manually_installed_in(listing: &str, extended_states: &str) -> BTreeSet<Strin
 
 /// Returns the names of the installed packages. Blocks.
 pub(crate) fn installed() -> BTreeSet<String> {
-    installed_in(&query(), &[])
+    installed_in(&query_dpkg(), &[])
 }
 
 /// Returns the packages that were installed manually. Blocks.
 pub(super) fn manually_installed() -> BTreeSet<String> {
     manually_installed_in(
-        &query(),
+        &query_dpkg(),
         &fs::read_to_string(EXTENDED_STATES).unwrap_or_default(),
     )
 }

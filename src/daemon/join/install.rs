@@ -27,7 +27,7 @@ pub(super) fn keys(local: &Installation, keys: &Keys, ctx: &mut Context<'_>) -> 
         let user = user.ok_or("the user aurora does not exist; reinstall aurora-scheduler")?;
         let owner = Some((user.uid.as_raw(), user.gid.as_raw()));
         if let Some(log) = local.log_path() {
-            log_keys::link_all(&log, Path::new(STATE_DIRECTORY))
+            log_keys::link_missing_keys(&log, Path::new(STATE_DIRECTORY))
                 .map_err(io_error("write to", &log))?;
         }
         for key in [&keys.agent, replica] {

@@ -139,7 +139,7 @@ pub async fn run(
     let reporting = report_status(status.clone(), exit.clone(), report);
     let (routing, duplicate) = (status.routing.clone(), status.duplicate.listen());
     let session = session::run(host.clone(), reports.clone(), config, status, shutdown);
-    let stopping = stop::before_exit(exit, &options.drain, &host, kill_limit, trigger);
+    let stopping = stop::close_session_on_exit(exit, &options.drain, &host, kill_limit, trigger);
     let edge = forwarder.edge.clone();
     let edge = edge.run(&work_dir, &options.host.settings, &host);
     let forwarding = async { match forwarder.run(&routing).or(edge).await {} };
@@ -147,7 +147,7 @@ pub async fn run(
     unless_duplicate(serving, duplicate, &work_dir).await?;
     call_fiber.join().await;
     if options.kill_tasks_on_exit {
-        stop::after_session(&host, &reports, kill_limit).await;
+        stop::kill_tasks_after_session(&host, &reports, kill_limit).await;
     }
     if options.kill_tasks_on_exit || options.drain.is_host_shutting_down() {
         forwarder.stop().await;

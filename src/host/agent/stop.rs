@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Closes the session after `exit`. At host shutdown, first stops all tasks and lets the session report them.
-pub(super) async fn before_exit(
+pub(super) async fn close_session_on_exit(
     exit: Shutdown,
     drain: &Drain,
     host: &TaskHost,
@@ -44,7 +44,7 @@ pub(super) async fn before_exit(
 }
 
 /// Kills all tasks once neither the session nor the forwarder's supervisor runs.
-pub(super) async fn after_session(
+pub(super) async fn kill_tasks_after_session(
     host: &TaskHost,
     reports: &Receiver<TaskReport>,
     timeout: Duration,

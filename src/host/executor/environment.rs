@@ -170,8 +170,8 @@ impl Environment {
     /// Returns the environment for a process of `user`. For duplicate names, the last value wins.
     pub(super) fn complete(&self, sandbox: &Path, user: &Identity) -> Vec<(String, String)> {
         let mut job = Vec::new();
-        let workdir = self.layout.workdir(self.layout.in_task(sandbox));
-        let home = self.layout.home(self.layout.in_task(sandbox));
+        let workdir = self.layout.workdir(self.layout.path_seen_by_task(sandbox));
+        let home = self.layout.home(self.layout.path_seen_by_task(sandbox));
         // Where HOME is not the sandbox, the agent recognizes the task's processes by this variable.
         if home != sandbox {
             job.push((

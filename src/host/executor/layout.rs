@@ -51,12 +51,12 @@ impl SandboxLayout {
 
     /// The working directory, for a sandbox at this path. The empty path gives a relative result.
     pub fn workdir(self, sandbox: impl AsRef<Path>) -> PathBuf {
-        below(sandbox.as_ref(), self.workdir)
+        join_unless_empty(sandbox.as_ref(), self.workdir)
     }
 
     /// Like [`Self::workdir`], for `HOME`.
     pub fn home(self, sandbox: impl AsRef<Path>) -> PathBuf {
-        below(sandbox.as_ref(), self.home)
+        join_unless_empty(sandbox.as_ref(), self.home)
     }
 
     /// The working directory and `HOME`, relative to the sandbox and without duplicates.
@@ -79,12 +79,12 @@ impl SandboxLayout {
     pub fn resolve(self, path: &str) -> (&'static Path, &str) {
         match workdir::below_home(path) {
             Some(rest) if self.is_clean() => (Path::new(self.home), rest),
-            _ => (self.base_of(path), path),
+            _ => (self.base_directory_of(path), path),
         }
     }
 
     /// Like [`Self::resolve`], without access to `HOME`.
-    pub fn base_of(self, path: &str) -> &'static Path {
+    pub fn base_directory_of(self, path: &str) -> &'static Path {
         let is_log = Path::new(path).starts_with(paths::LOGS);
         Path::new(if is_log { "" } else { self.workdir })
     }
@@ -99,13 +99,13 @@ impl SandboxLayout {
     }
 
     /// The path at which a task sees its `sandbox`.
-    pub fn in_task(self, sandbox: &Path) -> &Path {
+    pub fn path_seen_by_task(self, sandbox: &Path) -> &Path {
         self.fixed_sandbox().unwrap_or(sandbox)
     }
 }
 
 /// Unlike `join`, adds no slash for an empty name.
-fn below(directory: &Path, name: &str) -> PathBuf {
+fn join_unless_empty(directory: &Path, name: &str) -> PathBuf {
     let mut path = directory.to_owned();
     path.extend(Path::new(name));
     path

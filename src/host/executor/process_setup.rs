@@ -119,7 +119,7 @@ impl ProcessSetup {
     pub(super) fn directory(&self, sandbox: &Path) -> PathBuf {
         match &self.directory {
             Some(directory) => directory.clone(),
-            None => self.layout.workdir(self.layout.in_task(sandbox)),
+            None => self.layout.workdir(self.layout.path_seen_by_task(sandbox)),
         }
     }
 }

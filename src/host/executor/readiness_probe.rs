@@ -128,11 +128,11 @@ impl ReadinessProbe {
         self.step = Step::Visitor;
         self.probe_result = None;
         self.status = None;
-        let call = self.call(now, self.number, true);
-        call.map_err(|reason| self.failure(&reason))
+        let call = self.start_request(now, self.number, true);
+        call.map_err(|reason| self.failure_message(&reason))
     }
 
-    fn call(&self, now: Instant, port: u16, is_visitor: bool) -> Result<Call, HttpError> {
+    fn start_request(&self, now: Instant, port: u16, is_visitor: bool) -> Result<Call, HttpError> {
         let domain = self.domains.first().filter(|_| is_visitor);
         let has_header = self.exposed.uses_proxy_protocol && port == self.number;
         let path = self.path();
@@ -219,7 +219,7 @@ impl ReadinessProbe {
                 }
                 Ok(response) if response.status >= 500 && self.is_on_trial => {
                     let description = describe(&call.url(mask), &response, mask);
-                    self.request_previous(now, response.status, description, true)
+                    self.probe_previous_version(now, response.status, description, true)
                 }
                 Err(reason) if self.is_on_trial || matches!(reason, HttpError::Unreachable(_)) => {
                     Next::Done(Some(self.handle_failure(now, call, &reason)))
@@ -231,9 +231,9 @@ impl ReadinessProbe {
 
     fn request_local(&mut self, now: Instant) -> Next {
         self.step = Step::Local;
-        match self.call(now, self.number, false) {
+        match self.start_request(now, self.number, false) {
             Ok(call) => Next::Request(Box::new(call)),
-            Err(reason) => Next::Done(Some(self.failure(&reason))),
+            Err(reason) => Next::Done(Some(self.failure_message(&reason))),
         }
     }
 
@@ -262,7 +262,7 @@ impl ReadinessProbe {
             return Next::Done(None);
         }
         let description = describe(&call.url(mask), &response, mask);
-        self.request_previous(now, response.status, description, false)
+        self.probe_previous_version(now, response.status, description, false)
     }
 
     fn failed_check(&self, call: &Call, response: &Response, mask: &Mask) -> String {
@@ -278,7 +278,7 @@ impl ReadinessProbe {
         }
     }
 
-    fn request_previous(
+    fn probe_previous_version(
         &mut self,
         now: Instant,
         status: u16,
@@ -290,7 +290,7 @@ impl ReadinessProbe {
         }
         // The exposed port routes to the previous version, since this task gets no traffic yet.
         self.next_comparison = Some(now + timeouts::HOME_PAGE_COMPARISON_INTERVAL);
-        let Ok(call) = self.call(now, self.exposed.port, is_visitor) else {
+        let Ok(call) = self.start_request(now, self.exposed.port, is_visitor) else {
             return Next::Done(Some(description));
         };
         self.step = Step::Previous {
@@ -305,7 +305,7 @@ impl ReadinessProbe {
         // The timeout of a `check` is not extended, because it also applies later. A `check` also implies that the port
         // is meant to speak HTTP.
         if self.exposed.check.is_some() {
-            return self.failure(reason);
+            return self.failure_message(reason);
         }
         if now >= call.deadline() {
             self.timeout = (self.timeout * 2).min(timeouts::HOME_PAGE_MAX);
@@ -337,10 +337,10 @@ impl ReadinessProbe {
                 "Port {port} is exposed as HTTP, but {symptom}. For another protocol, or for TLS, expose it as {plain}."
             ));
         }
-        self.failure(reason)
+        self.failure_message(reason)
     }
 
-    fn failure(&self, reason: &HttpError) -> String {
+    fn failure_message(&self, reason: &HttpError) -> String {
         format!(
             "GET {} on localhost:{} failed: {reason}",
             self.path(),

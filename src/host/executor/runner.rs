@@ -574,7 +574,8 @@ impl Runner {
 
     fn record_task(&mut self, mut state: TaskState, mut message: Option<String>) {
         if state == TaskState::Finished
-            && let Err(reason) = data_links::check(&self.start.order, &self.start.sandbox)
+            && let Err(reason) =
+                data_links::check_links_intact(&self.start.order, &self.start.sandbox)
         {
             state = TaskState::Failed;
             message = Some(reason);
@@ -707,7 +708,7 @@ impl Runner {
         };
         let layout = SandboxLayout::of(&self.start.order);
         let snooze = layout
-            .workdir(layout.in_task(&self.start.sandbox))
+            .workdir(layout.path_seen_by_task(&self.start.sandbox))
             .join(crate::paths::SNOOZE);
         if definition.can_snooze && exists_for(&self.start.order.identity, &snooze) {
             return supervisor.handle_checked(now, check, None);

@@ -613,7 +613,7 @@ impl Connection {
         } else if is_client_waiting && http.is_unanswered() {
             // Resend to the same task, because only one of its worker processes may have died.
             if let Some(requests) = http.take_for_resend() {
-                self.repeat(requests, upstream, context);
+                self.resend_requests(requests, upstream, context);
                 return true;
             }
             upstream.wait.note_close(&upstream.backend, http, context);
@@ -624,7 +624,12 @@ impl Connection {
     }
 
     /// Sends requests to the backend that has dropped them, on a new connection.
-    fn repeat(&mut self, requests: Vec<u8>, dropped: &Upstream, context: &mut Context<'_>) {
+    fn resend_requests(
+        &mut self,
+        requests: Vec<u8>,
+        dropped: &Upstream,
+        context: &mut Context<'_>,
+    ) {
         self.replay = requests;
         self.resend = Some(Box::new(Resend {
             backend: dropped.backend.clone(),

@@ -62,7 +62,7 @@ impl Wait {
         self.incomplete_body_wait = None;
         if self.stage == Stage::None {
             self.since = context.now;
-            if http.is_some_and(Tracker::is_waiting) {
+            if http.is_some_and(Tracker::is_awaiting_response) {
                 self.stage = Stage::Begun;
                 context.due.sweep = true;
             }
@@ -85,7 +85,7 @@ impl Wait {
                 delayed: 1,
                 ..Traffic::default()
             };
-            context.count(backend, delayed);
+            context.count_traffic(backend, delayed);
             if let Some(http) = http.filter(|_| self.has_client_disconnected_early) {
                 context.classify(backend, http, RequestEnd::GivenUp, Traffic::DELAY);
             }
@@ -100,7 +100,7 @@ impl Wait {
                 expired: (!is_impatient).into(),
                 ..Traffic::default()
             };
-            context.count(backend, given_up);
+            context.count_traffic(backend, given_up);
             if let Some(http) = http {
                 context.classify(backend, http, RequestEnd::GivenUp, waited);
             }
@@ -123,7 +123,7 @@ impl Wait {
             answered.delayed = answered.delayed.saturating_sub(1);
         }
         self.stage = Stage::None;
-        context.count(backend, answered);
+        context.count_traffic(backend, answered);
         self.incomplete_body_wait = None;
         if !http.is_for_latest_request {
             return;
@@ -171,7 +171,7 @@ impl Wait {
                 truncated: 1,
                 ..Traffic::default()
             };
-            context.count(backend, truncated);
+            context.count_traffic(backend, truncated);
             context.classify(backend, http, RequestEnd::Truncated(http.status), waited);
         }
     }
@@ -194,17 +194,17 @@ impl Wait {
             dropped: is_delayed.into(),
             ..Traffic::default()
         };
-        context.count(backend, closed);
+        context.count_traffic(backend, closed);
         // A server may also close the connection to reject a malformed or oversized request before the request is
         // complete.
-        if http.is_waiting() {
+        if http.is_awaiting_response() {
             context.classify(backend, http, RequestEnd::Closed, waited);
         }
     }
 }
 
 impl Context<'_> {
-    fn count(&mut self, backend: &Backend, traffic: Traffic) {
+    fn count_traffic(&mut self, backend: &Backend, traffic: Traffic) {
         if let Some(pool) = &mut self.pool {
             pool.counts.add(backend.task.as_ref(), traffic, self.now);
             self.due.new_counts = true;

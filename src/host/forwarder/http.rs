@@ -97,7 +97,7 @@ impl Tracker {
     }
 
     /// Whether a request is complete, and its response has not begun.
-    pub fn is_waiting(&self) -> bool {
+    pub fn is_awaiting_response(&self) -> bool {
         self.is_unanswered() && self.is_between_requests()
     }
 
@@ -121,7 +121,7 @@ impl Tracker {
 
     /// Returns the bytes of safe requests that the backend has dropped unanswered. They are resent only once.
     pub fn take_for_resend(&mut self) -> Option<Vec<u8>> {
-        let is_repeatable = self.is_waiting() && self.methods == MethodKind::Safe;
+        let is_repeatable = self.is_awaiting_response() && self.methods == MethodKind::Safe;
         self.replay.take_if(|_| is_repeatable)
     }
 

@@ -38,7 +38,7 @@ pub use networks::{HELPER_MODE, Networks, serve_sockets};
 pub use os::TcpInfo;
 pub use privileges::{UID, drop_privileges};
 pub use server::Forwarder;
-pub use socket::{hold, is_listening, listen};
+pub use socket::{is_listening, listen, reserve_address};
 pub use source::host_addresses;
 
 /// The first argument that selects this mode of `aurora-executor`.

@@ -221,7 +221,7 @@ impl Forwarder {
             if let Some(port) = self.due.unserved_port.take() {
                 self.refuse_if_outdated(port)?;
             }
-            self.sweep();
+            self.review_connections();
             self.send_warnings();
             self.send_counts();
             if self.dialer.networks.is_broken {
@@ -530,7 +530,7 @@ impl Forwarder {
 
     /// Finds the requests that have become delayed, and reviews the connections of stopping tasks. That is cheaper
     /// than a timer for each request.
-    fn sweep(&mut self) {
+    fn review_connections(&mut self) {
         if !self.due.sweep || self.now < self.next_sweep {
             return;
         }

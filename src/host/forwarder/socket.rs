@@ -59,7 +59,7 @@ pub fn listen(address: SocketAddr, replaced: &[&TcpListener]) -> io::Result<TcpL
 /// # Errors
 ///
 /// The address is in use, not permitted, or not configured.
-pub fn hold(address: SocketAddr, replaced: &[&TcpListener]) -> io::Result<TcpListener> {
+pub fn reserve_address(address: SocketAddr, replaced: &[&TcpListener]) -> io::Result<TcpListener> {
     bind(address, replaced, |it| {
         // The kernel caches `SO_REUSEADDR` for the port, until a socket listens there.
         rustix::net::listen(it, 0)?;
@@ -74,7 +74,7 @@ pub(crate) fn stop_listening(socket: impl AsFd) -> Result<(), Errno> {
     sockopt::set_socket_reuseaddr(socket, false)
 }
 
-/// Whether a socket is from [`listen`] rather than from [`hold`].
+/// Whether a socket is from [`listen`] rather than from [`reserve_address`].
 pub fn is_listening(socket: &TcpListener) -> bool {
     sockopt::socket_acceptconn(socket).unwrap_or(true)
 }

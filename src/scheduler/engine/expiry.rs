@@ -23,7 +23,7 @@ impl Engine {
             S::Assigned => (start_limit, TaskTimer::TimedOut),
             S::Preempting | S::Restarting | S::Draining => (limit, TaskTimer::TimedOut),
             S::Killing => {
-                let limit = match stops::mode(&self.head, task) {
+                let limit = match stops::stop_mode(&self.head, task) {
                     Some(StopMode::FinishTransfers) => limit + StopMode::TRANSFERS_MAX,
                     Some(StopMode::CloseConnections) | None => limit,
                 };

@@ -206,7 +206,7 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
         is_outage: false,
         data_claims: data::claims(tables, task),
         seed_task: data::seed::seed_task(tables, task).map(|it| it.id.clone()),
-        round: data::rounds::start_of(tables, task.job()),
+        round: data::rounds::round_start_time(tables, task.job()),
     }
 }
 

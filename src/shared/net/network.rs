@@ -13,7 +13,7 @@ pub struct IpNetwork {
 impl IpNetwork {
     /// Returns `None` if the prefix is longer than the address.
     pub fn new(address: IpAddr, prefix_bits: u32) -> Option<Self> {
-        (prefix_bits <= width(address)).then_some(Self {
+        (prefix_bits <= address_bits(address)).then_some(Self {
             address,
             prefix_bits,
         })
@@ -34,7 +34,7 @@ impl IpNetwork {
             (IpAddr::V6(a), IpAddr::V6(b)) => a.to_bits() ^ b.to_bits(),
             _ => return false,
         };
-        let host_bits = width(address) - self.prefix_bits;
+        let host_bits = address_bits(address) - self.prefix_bits;
         differing.checked_shr(host_bits).unwrap_or(0) == 0
     }
 }
@@ -43,7 +43,7 @@ impl From<IpAddr> for IpNetwork {
     fn from(address: IpAddr) -> Self {
         Self {
             address,
-            prefix_bits: width(address),
+            prefix_bits: address_bits(address),
         }
     }
 }
@@ -121,7 +121,7 @@ impl PublicNetworks {
     }
 }
 
-fn width(address: IpAddr) -> u32 {
+fn address_bits(address: IpAddr) -> u32 {
     if address.is_ipv4() { 32 } else { 128 }
 }
 

@@ -44,9 +44,9 @@ impl Restic {
         let mut result = Ok(());
         // Later snapshots reuse damaged data, so the earlier snapshots may be the last that can be restored.
         if may_delete && !record.is_damaged() {
-            result = self
-                .list()
-                .and_then(|all| self.forget(&expired(&all, retention_class, keep, now)));
+            result = self.list().and_then(|all| {
+                self.forget(&expired_snapshot_ids(&all, retention_class, keep, now))
+            });
         }
         // A repository that forbids deletions is checked too.
         if record.is_check_due(now) {
@@ -74,7 +74,7 @@ impl Restic {
 }
 
 /// Returns the IDs to forget among `all`, which are ordered by time.
-fn expired(
+fn expired_snapshot_ids(
     all: &[Snapshot],
     retention_class: impl Fn(&Snapshot) -> RetentionClass,
     keep: Retention,
@@ -100,13 +100,18 @@ fn expired(
             good.push(snapshot);
         }
     }
-    let kept = &kept(&good, keep, now) | &kept(&usable, keep, now);
+    let kept =
+        &retained_snapshot_ids(&good, keep, now) | &retained_snapshot_ids(&usable, keep, now);
     own.retain(|(_, subject)| !kept.contains(subject));
     own.into_iter().map(|(id, _)| id).collect()
 }
 
 /// Returns the recent snapshots, and the last snapshot of each retained day, week and month.
-fn kept<'a>(newest_first: &[&'a Snapshot], keep: Retention, now: Timestamp) -> BTreeSet<&'a str> {
+fn retained_snapshot_ids<'a>(
+    newest_first: &[&'a Snapshot],
+    keep: Retention,
+    now: Timestamp,
+) -> BTreeSet<&'a str> {
     let mut times = newest_first.iter().map(|it| it.retention_time());
     let latest = times.find(|it| *it <= now).unwrap_or(now);
     let mut kept = newest_first.to_vec();
@@ -144,7 +149,8 @@ mod tests {
             monthly,
         };
         let now = "2030-06-01T00:00Z".parse::<jiff::Timestamp>().unwrap();
-        let gone = expired(&all, retention_class, keep, Timestamp(now.as_millisecond()));
+        let gone =
+            expired_snapshot_ids(&all, retention_class, keep, Timestamp(now.as_millisecond()));
         let left = copies.iter().map(|it| it.0).filter(|it| !gone.contains(it));
         Vec::from_iter(left).join(" ")
     }
@@ -204,7 +210,7 @@ mod tests {
             weekly: 0,
             monthly: 0,
         };
-        let gone = expired(&all, |_| Good, keep, Timestamp(at("2030-06-01T00:00Z")));
+        let gone = expired_snapshot_ids(&all, |_| Good, keep, Timestamp(at("2030-06-01T00:00Z")));
         assert_eq!(gone, ["early", "confirms early"]);
     }
 

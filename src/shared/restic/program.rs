@@ -29,7 +29,7 @@ const INCOMPLETE_EXIT_STATUS: i32 = 3;
 const IDS_PER_COMMAND: usize = 1_000;
 
 /// Returns the installed version if it is older than `0.MINOR`.
-fn version_before(minor: u32) -> Option<String> {
+fn installed_version_if_older(minor: u32) -> Option<String> {
     let output = Command::new("restic").arg("version").output().ok()?;
     let text = String::from_utf8_lossy(&output.stdout);
     let version = text.split_whitespace().nth(1)?;
@@ -39,7 +39,8 @@ fn version_before(minor: u32) -> Option<String> {
 
 /// Describes the installed restic if it is older than 0.14, which introduced the current repository format.
 pub fn outdated() -> Option<String> {
-    version_before(14).map(|it| format!("found restic {it}, but 0.14 or later is needed"))
+    installed_version_if_older(14)
+        .map(|it| format!("found restic {it}, but 0.14 or later is needed"))
 }
 
 /// The limitations of a completed restore of files.
@@ -335,7 +336,7 @@ impl Restic {
     /// Writes the files of a snapshot below `top` to their paths below `target`. Takes no lock, so that it works with
     /// read-only credentials, and after a backup was cut off.
     pub fn restore(&self, id: &str, top: &str, target: &str) -> Result<Restored, Error> {
-        let is_sparse = version_before(15).is_none();
+        let is_sparse = installed_version_if_older(15).is_none();
         let mut arguments = vec![
             "restore",
             id,

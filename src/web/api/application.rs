@@ -186,7 +186,7 @@ pub(super) fn deploy(
     Ok(Command::Deploy(Box::new(DeployCommand {
         siblings: siblings(&job, &deployment.siblings)?,
         remaining: siblings(&job, &deployment.remaining)?,
-        message: super::update_changes::message(deployment.message)?,
+        message: super::update_changes::validate_message(deployment.message)?,
         job,
         revision: deployment.revision,
         application,

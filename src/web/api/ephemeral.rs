@@ -17,7 +17,10 @@ pub(crate) const FILES_SUMMARY: &str = "has written files that the next deploy o
 
 /// Returns the note on the first task with a database, or else on the first with other files. A plan passes the job's
 /// `next` configuration and instance count.
-pub(super) fn note(results: &[Inspected<'_>], next: Option<(&TaskConfig, u32)>) -> Option<Problem> {
+pub(super) fn ephemeral_data_note(
+    results: &[Inspected<'_>],
+    next: Option<(&TaskConfig, u32)>,
+) -> Option<Problem> {
     let affected = results.iter().filter(|it| !it.1.ephemeral_paths.is_empty());
     let (task, found) = affected
         .clone()
@@ -51,7 +54,7 @@ pub(super) fn note(results: &[Inspected<'_>], next: Option<(&TaskConfig, u32)>) 
 }
 
 /// Returns the note on the first task that was not searched completely.
-pub(super) fn incomplete_note(results: &[Inspected<'_>]) -> Option<Problem> {
+pub(super) fn incomplete_search_note(results: &[Inspected<'_>]) -> Option<Problem> {
     let (task, _) = results.iter().find(|it| it.1.is_incomplete)?;
     let summary = "may have files that the next deploy or restart loses";
     let detail = format!(
@@ -84,7 +87,7 @@ pub(super) fn uncopied_files_warning(tables: &Tables, next: &TaskConfig) -> Opti
 }
 
 /// Removes from a task's findings the paths that are copied into new data at these `links`, and returns those paths.
-pub(super) fn take_seeded(found: &mut Findings, links: &[&DataLink]) -> Vec<EphemeralPath> {
+pub(super) fn take_seeded_paths(found: &mut Findings, links: &[&DataLink]) -> Vec<EphemeralPath> {
     let is_covered = |path: &str, is_file: bool| {
         let inner = Path::new(without_home(path));
         links
@@ -198,7 +201,11 @@ fn persistence_advice(
     found: &Findings,
     next: &RuntimeConfig,
 ) -> String {
-    let suggestions = Vec::from_iter(outermost.iter().map(|it| data_for(next, found, it)));
+    let suggestions = Vec::from_iter(
+        outermost
+            .iter()
+            .map(|it| suggested_data_field(next, found, it)),
+    );
     let mut fields = Vec::new();
     for field in suggestions.iter().flatten() {
         if !fields.contains(&field.as_str()) {
@@ -283,7 +290,11 @@ fn is_in_release_directory(ephemeral: &EphemeralPath) -> bool {
 }
 
 /// Returns the `Data` that would keep a path, if there is one.
-fn data_for(next: &RuntimeConfig, found: &Findings, ephemeral: &EphemeralPath) -> Option<String> {
+fn suggested_data_field(
+    next: &RuntimeConfig,
+    found: &Findings,
+    ephemeral: &EphemeralPath,
+) -> Option<String> {
     let mut link = DataLink {
         path: without_home(path_or_placeholder(&ephemeral.path)).to_owned(),
         is_file: is_file(ephemeral),

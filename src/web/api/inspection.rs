@@ -63,7 +63,7 @@ impl Inspector {
         let mut calls = Vec::new();
         for (agent, mut ids) in by_agent {
             ids.truncate(TASKS_PER_CALL);
-            let call = ask(Arc::clone(&self.call), agent.clone(), ids, scope);
+            let call = request_inspection(Arc::clone(&self.call), agent.clone(), ids, scope);
             // Time out here: the call's own timeout would close the connection, which logs and commands share.
             calls.push((
                 agent,
@@ -83,7 +83,7 @@ impl Inspector {
     }
 }
 
-async fn ask(
+async fn request_inspection(
     call: Arc<CallAgent>,
     agent: AgentId,
     tasks: Vec<String>,
@@ -155,9 +155,9 @@ impl Api {
         }
         let mut notes = Vec::new();
         for results in by_job.values() {
-            notes.extend(ephemeral::note(results, None));
+            notes.extend(ephemeral::ephemeral_data_note(results, None));
             notes.extend(conflict_note(results));
-            notes.extend(ephemeral::incomplete_note(results));
+            notes.extend(ephemeral::incomplete_search_note(results));
             // The remedy for a replaced library is a restart, which a job with a missing program would not survive.
             notes.extend(missing_path_note(results).or_else(|| library_note(results)));
             notes.extend(ports_note(results));
@@ -194,18 +194,19 @@ impl Api {
                 .ephemeral_paths
                 .retain(|it| !next.runtime.is_disposable(Path::new(&it.path)));
             if let Some(forecast) = forecast.as_ref().filter(|_| task.instance < count) {
-                let seeded = ephemeral::take_seeded(found, &forecast.seeded_paths(task, next));
+                let seeded =
+                    ephemeral::take_seeded_paths(found, &forecast.seeded_paths(task, next));
                 if !seeded.is_empty() {
                     sources.push(&task.id);
                 }
                 taken_over.extend(seeded);
             }
         }
-        let found = ephemeral::note(&results, Some((next, count)));
+        let found = ephemeral::ephemeral_data_note(&results, Some((next, count)));
         let mut texts = Vec::new();
         for note in found
             .into_iter()
-            .chain(ephemeral::incomplete_note(&results))
+            .chain(ephemeral::incomplete_search_note(&results))
         {
             texts.push(format!(
                 "{}. {}",
@@ -351,7 +352,7 @@ pub(super) fn note(
 
 /// Merges each note into the matching problem. The note replaces the problem's detail and remedy, which cannot name
 /// tasks or paths.
-pub(super) fn merge(problems: &mut [Problem], notes: &mut Vec<Problem>) {
+pub(super) fn merge_notes_into_problems(problems: &mut [Problem], notes: &mut Vec<Problem>) {
     for problem in problems {
         let is_same = |it: &Problem| (&it.kind, &it.subject) == (&problem.kind, &problem.subject);
         if let Some(at) = notes.iter().position(is_same) {

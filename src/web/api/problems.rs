@@ -151,7 +151,7 @@ impl Api {
             notes = health::ports::open_ports(&tables, &view);
             drained = public_ports::notes(&tables, &view);
             notes.extend(health::data_backups::notes(&tables));
-            notes.extend(health::requests::notes(
+            notes.extend(health::requests::client_error_notes(
                 &tables,
                 self.scheduler.usage(),
                 &self.cluster_name,
@@ -178,7 +178,7 @@ impl Api {
             .await?;
         // A command that queries one job reads only the notes.
         if args.job.is_none() {
-            crate::inspection::merge(&mut problems, &mut inspected);
+            crate::inspection::merge_notes_into_problems(&mut problems, &mut inspected);
         }
         let notes = notes.iter().map(|it| &it.problem).collect();
         let mut notes = self.visible_problems(caller, notes).await?;

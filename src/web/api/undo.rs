@@ -8,7 +8,7 @@ use aurora_engine::command::{
     Command, DeployFailure, JobAction, JobCommand, UndoCommand, UpdateRequest,
 };
 use aurora_model::{JobKey, UNSECURE};
-use aurora_policy::update::consequences::vanished_data;
+use aurora_policy::update::consequences::describe_vanished_data;
 use aurora_policy::update::interrupts_service;
 use aurora_policy::validate::Invalid;
 use aurora_storage::{
@@ -38,7 +38,7 @@ impl From<RevertPlan> for PlanRevertResult {
 
 impl Api {
     pub(super) async fn undo_deploy(&self, origin: Origin<'_>, args: UndoDeploy) -> Handled {
-        let mut command = command(&args, origin.user())?;
+        let mut command = parse_undo_command(&args, origin.user())?;
         let tables = self.scheduler.read().await?;
         for job in &command.jobs {
             // Without access control, the check that only root may change the edge has covered only the first job.
@@ -177,7 +177,7 @@ impl Api {
             if version.kind() == JobKind::Service
                 && !pins.any(|it| it.directories.contains_key(name))
             {
-                warnings.push(vanished_data(name));
+                warnings.push(describe_vanished_data(name));
             }
         }
         warnings.extend(self.isolation_note(tables, task));
@@ -239,7 +239,7 @@ fn job_keys(jobs: &[api::JobKey]) -> Result<Vec<JobKey>, Rejection> {
         .collect()
 }
 
-fn command(args: &UndoDeploy, user: String) -> Result<UndoCommand, Rejection> {
+fn parse_undo_command(args: &UndoDeploy, user: String) -> Result<UndoCommand, Rejection> {
     let jobs = job_keys(&args.jobs)?;
     let failure = match &args.failure {
         Some(failure) => Some(DeployFailure {

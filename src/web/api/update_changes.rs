@@ -22,7 +22,7 @@ impl Api {
         origin: Origin<'_>,
         args: StartJobUpdate,
     ) -> Handled {
-        let message = message(args.message)?;
+        let message = validate_message(args.message)?;
         let request = self.update_request(args.request.as_ref(), true)?;
         let job = request.config.job.clone();
         let command = UpdateCommand::Start {
@@ -41,7 +41,7 @@ impl Api {
         key: Option<JobUpdateKey>,
         text: Option<String>,
     ) -> Handled {
-        let message = message(text)?;
+        let message = validate_message(text)?;
         let key = respond::asserted_update(key.as_ref())?;
         let command = UpdateCommand::Change {
             key,
@@ -152,7 +152,7 @@ impl Api {
     }
 }
 
-pub(super) fn message(text: Option<String>) -> Result<Option<String>, Rejection> {
+pub(super) fn validate_message(text: Option<String>) -> Result<Option<String>, Rejection> {
     let text = text.filter(|text| !text.is_empty());
     match text.as_ref().map_or(0, |text| text.chars().count()) {
         0..=MAX_MESSAGE => Ok(text),

@@ -46,7 +46,7 @@ pub(super) fn revert_target(context: &Context, key: &JobKey) -> Option<u32> {
     if record.current().reverts_to != 0 {
         return None;
     }
-    Some(record.previous_working()?.number)
+    Some(record.previous_working_version()?.number)
 }
 
 fn row(context: &Context, record: &JobRecord, version: &JobVersion, can_revert: bool) -> Markup {

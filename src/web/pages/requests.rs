@@ -20,7 +20,7 @@ const OUTCOMES: [(&str, &str); 5] = [
     ("2xx", "status-2xx"),
 ];
 
-fn by_outcome(requests: &Requests) -> [u64; OUTCOMES.len()] {
+fn counts_by_outcome(requests: &Requests) -> [u64; OUTCOMES.len()] {
     let [plain, redirects, client_errors, errors] = requests.by_class;
     [
         errors,
@@ -34,11 +34,14 @@ fn by_outcome(requests: &Requests) -> [u64; OUTCOMES.len()] {
 pub(super) fn graphs(axis: &TimeAxis, history: &History, now: Instant) -> Markup {
     let points = Vec::from_iter(history.points(now).filter(|it| it.requests.count() > 0));
     let (recent, period) = history.recent_requests(now);
-    html! { (rates(axis, &points, &recent, period, now)) (durations(axis, &points, &recent, now)) }
+    html! {
+        (request_rate_graph(axis, &points, &recent, period, now))
+        (response_time_graph(axis, &points, &recent, now))
+    }
 }
 
 /// Returns the SVG path of a bar that spans a point's period, between two fractions of the graph's height.
-fn bar(axis: &TimeAxis, point: &Point, now: Instant, from: f64, to: f64) -> String {
+fn bar_path(axis: &TimeAxis, point: &Point, now: Instant, from: f64, to: f64) -> String {
     let age = now.since(point.period_start());
     let left = axis.x(age);
     let right = axis.x(age.saturating_sub(HISTORY_RESOLUTION));
@@ -52,7 +55,7 @@ fn bar(axis: &TimeAxis, point: &Point, now: Instant, from: f64, to: f64) -> Stri
     )
 }
 
-fn rates(
+fn request_rate_graph(
     axis: &TimeAxis,
     points: &[&Point],
     recent: &Requests,
@@ -68,13 +71,13 @@ fn rates(
     let mut totals = [0.0; OUTCOMES.len()];
     for point in points {
         let mut bottom = 0.0;
-        for (index, count) in by_outcome(&point.requests)
+        for (index, count) in counts_by_outcome(&point.requests)
             .into_iter()
             .enumerate()
             .filter(|it| it.1 > 0)
         {
             let top = bottom + count as f64 / peak as f64;
-            paths[index] += &bar(axis, point, now, bottom, top);
+            paths[index] += &bar_path(axis, point, now, bottom, top);
             bottom = top;
             totals[index] += count as f64;
         }
@@ -99,7 +102,12 @@ fn rates(
     axis.tile("Requests", &headline, &paths, &peak, Some(legend))
 }
 
-fn durations(axis: &TimeAxis, points: &[&Point], recent: &Requests, now: Instant) -> Markup {
+fn response_time_graph(
+    axis: &TimeAxis,
+    points: &[&Point],
+    recent: &Requests,
+    now: Instant,
+) -> Markup {
     let mean = |requests: &Requests| requests.micros.checked_div(requests.responses());
     let means = Vec::from_iter(
         points
@@ -107,18 +115,24 @@ fn durations(axis: &TimeAxis, points: &[&Point], recent: &Requests, now: Instant
             .filter_map(|it| Some((*it, mean(&it.requests)?))),
     );
     let peak = means.iter().map(|it| it.1).max().unwrap_or(0);
-    let bars = means
-        .iter()
-        .map(|(point, micros)| bar(axis, point, now, 0.0, *micros as f64 / peak.max(1) as f64));
+    let bars = means.iter().map(|(point, micros)| {
+        bar_path(axis, point, now, 0.0, *micros as f64 / peak.max(1) as f64)
+    });
     let headline = match mean(recent) {
-        Some(micros) => html! { (describe(micros)) small { " on average" } },
+        Some(micros) => html! { (format_micros(micros)) small { " on average" } },
         None => html! { small { "no response in the last minute" } },
     };
     let paths = html! { path.series.duration d=(String::from_iter(bars)) {} };
-    axis.tile("Response time", &headline, &paths, &describe(peak), None)
+    axis.tile(
+        "Response time",
+        &headline,
+        &paths,
+        &format_micros(peak),
+        None,
+    )
 }
 
-fn describe(micros: u64) -> String {
+fn format_micros(micros: u64) -> String {
     match micros {
         ..10_000 => format!("{:.1} ms", micros as f64 / 1e3),
         10_000..1_000_000 => format!("{} ms", micros / 1_000),

@@ -168,7 +168,7 @@ impl TideAdapter {
     }
 
     /// Rejects an anonymous caller from the internet, for every path but the health checks.
-    async fn admit(
+    async fn reject_anonymous_public_caller(
         &self,
         request: &http1::Request,
         forwarded: Option<&Forwarded>,
@@ -233,7 +233,10 @@ impl TideAdapter {
         metrics: Option<LeaderMetrics>,
     ) -> HandlerOutcome {
         self.requests.notify_all();
-        if let Err(response) = self.admit(&request, forwarded.as_ref()).await {
+        if let Err(response) = self
+            .reject_anonymous_public_caller(&request, forwarded.as_ref())
+            .await
+        {
             return response.into();
         }
         if let Some(response) = self.intercept(&request) {

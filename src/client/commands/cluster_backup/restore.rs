@@ -108,7 +108,7 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
     }
     let mut exit = Exit::Ok;
     if !args.rehearse {
-        exit = finish(session, &cluster, &prepared, args.yes)?;
+        exit = restore_services_or_advise(session, &cluster, &prepared, args.yes)?;
     } else if prepared.has_data {
         session.ctx.print("For the data, run 'aurora data restore --all'. To load a dump, that starts its service with the \
              real secrets.");
@@ -120,7 +120,7 @@ pub(crate) fn run(ctx: &mut Context<'_>, args: &BackupRestore) -> Outcome {
 }
 
 /// Calls [`restore_services`], and adds the user's next steps to any error.
-fn finish(
+fn restore_services_or_advise(
     session: &mut Session<'_, '_>,
     cluster: &str,
     prepared: &PreparedHost,

@@ -13,7 +13,7 @@ pub(super) fn round_time_ms(copy: &SavedCopy) -> i64 {
 }
 
 /// Times are shown in whole seconds.
-fn seconds(time_ms: i64) -> i64 {
+fn whole_seconds(time_ms: i64) -> i64 {
     time_ms / 1_000
 }
 
@@ -75,13 +75,13 @@ pub(super) enum NoCopyReason<'c> {
 impl RoundSelection {
     /// `copies` has the backups of all directories of an application.
     pub(super) fn new(copies: &[&SavedCopy], at: Option<i64>) -> Self {
-        let Some(at) = at.map(seconds) else {
+        let Some(at) = at.map(whole_seconds) else {
             return Self::Latest(BTreeSet::new());
         };
-        let is_round_named = |copy: &SavedCopy| seconds(round_time_ms(copy)) == at;
+        let is_round_named = |copy: &SavedCopy| whole_seconds(round_time_ms(copy)) == at;
         let named = copies
             .iter()
-            .filter(|it| is_round_named(it) || seconds(it.time_ms) == at);
+            .filter(|it| is_round_named(it) || whole_seconds(it.time_ms) == at);
         // Another cluster may have a job of the same name, on the same schedule.
         match named.max_by_key(|it| (is_round_named(it), it.is_of_pinned, it.time_ms)) {
             Some(copy) => Self::Round {
@@ -89,7 +89,7 @@ impl RoundSelection {
                 is_of_pinned: copy.is_of_pinned,
             },
             None => {
-                let later = copies.iter().filter(|it| seconds(it.time_ms) > at);
+                let later = copies.iter().filter(|it| whole_seconds(it.time_ms) > at);
                 Self::Latest(later.map(|it| round_time_ms(it)).collect())
             }
         }
@@ -175,8 +175,9 @@ mod tests {
             &Vec::from_iter(directories.iter().flatten()),
             at.map(|it| it * 1_000),
         );
-        let time =
-            |copies: &Vec<SavedCopy>| Some(seconds(selection.choose(copies, false).ok()?.time_ms));
+        let time = |copies: &Vec<SavedCopy>| {
+            Some(whole_seconds(selection.choose(copies, false).ok()?.time_ms))
+        };
         directories.iter().map(time).collect()
     }
 
@@ -206,7 +207,7 @@ mod tests {
         let mut directories = [0, 14].map(|delay| vec![copy(DAY + delay, None, "own")]);
         let later = directories[1].clone();
         assign_rounds(directories.iter_mut());
-        let printed = seconds(round_time_ms(&directories[0][0]));
+        let printed = whole_seconds(round_time_ms(&directories[0][0]));
         assert_eq!(chosen(&[later], Some(printed)), [Some(DAY + 14)]);
     }
 

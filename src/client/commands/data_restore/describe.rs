@@ -15,7 +15,7 @@ use std::time::Duration;
 /// A round that took longer than this is shown with its duration.
 const LONG_ROUND_THRESHOLD: Duration = Duration::from_secs(60);
 
-pub(super) fn instant(time_ms: i64, zone: &TimeZone) -> String {
+pub(super) fn unambiguous_time(time_ms: i64, zone: &TimeZone) -> String {
     let at = time(time_ms, zone);
     // When the clocks go back, one hour occurs twice.
     if zone.to_ambiguous_zoned(at.datetime()).is_ambiguous() {
@@ -27,7 +27,7 @@ pub(super) fn instant(time_ms: i64, zone: &TimeZone) -> String {
 /// Describes the copies of one backup round. `copies` must not be empty.
 pub(super) fn round(session: &Session<'_, '_>, copies: &[&SavedCopy]) -> String {
     let start = Timestamp(round_time_ms(copies[0]));
-    let at = instant(start.as_ms(), &session.ctx.settings.zone);
+    let at = unambiguous_time(start.as_ms(), &session.ctx.settings.zone);
     let age = format::duration(session.ctx.time().wall().since(start));
     let size: Option<u64> = copies.iter().map(|it| it.size).sum();
     let size = size
@@ -136,7 +136,7 @@ mod tests {
         ] {
             let at: jiff::Timestamp = format!("2030-10-27T{utc}Z").parse().unwrap();
             assert_eq!(
-                instant(at.as_millisecond(), &zone),
+                unambiguous_time(at.as_millisecond(), &zone),
                 format!("2030-10-27T{expected}")
             );
         }

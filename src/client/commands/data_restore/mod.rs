@@ -25,7 +25,7 @@ use tasks::{Part, Restore};
 type Plan<'a> = (Restore<'a>, Vec<Part<'a>>);
 
 /// Returns the restores, and the failures.
-fn plan_all<'a>(
+fn plan_restores<'a>(
     session: &mut Session<'_, '_>,
     scope: &'a Scope,
     args: &DataRestore,
@@ -78,7 +78,7 @@ pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outc
     // A SIGHUP during the restore would leave the jobs stopped, without any message to the user.
     block_hangup();
     let notice = InterruptNotice::install();
-    let (planned, mut failures) = plan_all(session, &scope, args)?;
+    let (planned, mut failures) = plan_restores(session, &scope, args)?;
     let is_idle = planned.is_empty() && (!args.list || scope.select(args).is_empty());
     // With `--all`, as after a disaster, a directory that cannot be restored must not hold up the others.
     if !planned.is_empty() && (args.all || failures.is_empty()) {
@@ -205,12 +205,12 @@ fn apply(
     let mut done = Vec::new();
     let mut failed = Vec::new();
     if is_stopped {
-        (done, failed) = replace_all(session, planned, args.all, &mut failures);
+        (done, failed) = replace_directories(session, planned, args.all, &mut failures);
     }
     // If an instance has no earlier data to fall back on, leave its job stopped, or it would start empty.
     for restore in failed
         .iter()
-        .filter(|it| scope.previous_directory(it).is_none())
+        .filter(|it| scope.data_directory_before_restore(it).is_none())
     {
         active.retain(|it| it.key != restore.owner.key);
     }
@@ -233,7 +233,7 @@ fn apply(
         &with_verified_secret,
         |job| {
             is_stopped
-                && notes.can_answer(job)
+                && notes.can_service_answer(job)
                 && !failed.iter().any(|it| job.uses_data_of(&it.owner.key))
         },
     ));
@@ -245,16 +245,16 @@ fn apply(
         let copied = done
             .iter()
             .filter_map(|(it, _)| it.request.source_job.as_deref());
-        notes.report_unknown(session, &scope.deployed, &restored, &Vec::from_iter(copied));
+        notes.report_other_batch_jobs(session, &scope.deployed, &restored, &Vec::from_iter(copied));
     }
-    notes.report_due(session);
+    notes.report_due_jobs(session);
     failures
 }
 
 /// Replaces the directories, and returns the successful and the failed restores. No directory is installed unless all
 /// could be filled, because the jobs must not start on part of a backup round. With `are_independent`, as in disaster
 /// recovery, each restore succeeds or fails separately.
-fn replace_all<'a>(
+fn replace_directories<'a>(
     session: &mut Session<'_, '_>,
     mut planned: Vec<Plan<'a>>,
     are_independent: bool,
@@ -266,7 +266,7 @@ fn replace_all<'a>(
         let count = if are_independent { 1 } else { planned.len() };
         let mut batch = Vec::from_iter(planned.drain(..count));
         let mut result = batch.iter_mut().try_for_each(|(restore, parts)| {
-            let filled = restore.fill(session, parts);
+            let filled = restore.fill_new_directories(session, parts);
             filled.map_err(|error| not_restored(restore.owner, restore.request.instance, &error))
         });
         for (mut restore, parts) in batch {
@@ -300,7 +300,8 @@ pub(super) fn await_recovery(session: &mut Session<'_, '_>, cluster: &str) -> Ou
             .filter(|it| it.state == Some(JobState::Active)),
     );
     let notes = Notes::read(session, &deployed, &active)?;
-    let readiness_failures = jobs::await_services(session, &active, |it| notes.can_answer(it));
+    let readiness_failures =
+        jobs::await_services(session, &active, |it| notes.can_service_answer(it));
     // List port conflicts first: an unreachable database causes the failures of other services.
     let failures = [jobs::port_conflicts(session, &active), readiness_failures].concat();
     if !failures.is_empty() {
@@ -308,7 +309,7 @@ pub(super) fn await_recovery(session: &mut Session<'_, '_>, cluster: &str) -> Ou
     }
     let skipped = active
         .iter()
-        .filter(|it| it.is_service && !notes.can_answer(it));
+        .filter(|it| it.is_service && !notes.can_service_answer(it));
     let skipped = Vec::from_iter(skipped.map(|it| it.key.job.name())).join(", ");
     if skipped.is_empty() {
         session.ctx.print("The services are running.");

@@ -63,7 +63,7 @@ pub(super) fn from_backups<'a>(
     };
     let mut applications: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for wanted in &wanted {
-        match planner.read(session, wanted) {
+        match planner.read_instance_backups(session, wanted) {
             Ok(found) => applications
                 .entry(wanted.owner.application())
                 .or_default()
@@ -79,7 +79,7 @@ pub(super) fn from_backups<'a>(
         let directories = instances.iter_mut().flat_map(|it| &mut it.directories);
         assign_rounds(directories.map(|it| &mut it.copies));
         if args.list {
-            planner.list(session, instances);
+            planner.print_rounds(session, instances);
         } else {
             planner.choose_round(session, instances, at);
         }
@@ -89,7 +89,7 @@ pub(super) fn from_backups<'a>(
 }
 
 impl<'a> Planner<'a, '_> {
-    fn read(
+    fn read_instance_backups(
         &mut self,
         session: &mut Session<'_, '_>,
         wanted: &Wanted<'a>,
@@ -98,11 +98,17 @@ impl<'a> Planner<'a, '_> {
         let mut restore = Restore::new(wanted.owner, wanted.instance, names, self.args);
         let mut directories = Vec::new();
         for (name, job) in wanted.backups.clone() {
-            let copies = source::copies(session, self.scope, &mut restore, (name, job), self.args)?;
+            let copies = source::restorable_backups(
+                session,
+                self.scope,
+                &mut restore,
+                (name, job),
+                self.args,
+            )?;
             directories.push(Directory { name, job, copies });
         }
         for Directory { name, job, .. } in directories.iter().filter(|it| it.copies.is_empty()) {
-            let mut error = source::no_backup(&restore, job, name, self.args);
+            let mut error = source::no_backup_error(&restore, job, name, self.args);
             if self.args.list {
                 self.failures
                     .push(not_restored(wanted.owner, wanted.instance, &error));
@@ -120,7 +126,7 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// Prints a line for each backup round of an application.
-    fn list(&mut self, session: &mut Session<'_, '_>, mut instances: Vec<Instance<'a>>) {
+    fn print_rounds(&mut self, session: &mut Session<'_, '_>, mut instances: Vec<Instance<'a>>) {
         for Instance {
             restore,
             directories,
@@ -183,7 +189,7 @@ impl<'a> Planner<'a, '_> {
         {
             let parts = directories
                 .iter()
-                .map(|it| self.choose(session, &mut restore, it, &selection));
+                .map(|it| self.choose_copy(session, &mut restore, it, &selection));
             match parts.collect() {
                 Ok(parts) => self.planned.push((restore, parts)),
                 Err(error) => self.failures.push(not_restored(
@@ -215,7 +221,7 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// Chooses and prints the copy of one directory.
-    fn choose(
+    fn choose_copy(
         &mut self,
         session: &mut Session<'_, '_>,
         restore: &mut Restore<'a>,
@@ -277,7 +283,7 @@ fn warn_about_other_round(
 ) {
     let own_ms = round_time_ms(&part.copy);
     let [round, own] =
-        [round_ms, own_ms].map(|it| describe::instant(it, &session.ctx.settings.zone));
+        [round_ms, own_ms].map(|it| describe::unambiguous_time(it, &session.ctx.settings.zone));
     let distance = format::duration(Duration::from_millis(round_ms.abs_diff(own_ms)));
     let direction = if own_ms < round_ms {
         "earlier"

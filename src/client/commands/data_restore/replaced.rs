@@ -114,7 +114,7 @@ impl<'a> ReplacedName<'a> {
 }
 
 /// Returns the arguments that select the restored jobs again, with one item for each undo command.
-fn targets(restores: &[&Restore<'_>], args: &DataRestore) -> BTreeSet<String> {
+fn undo_targets(restores: &[&Restore<'_>], args: &DataRestore) -> BTreeSet<String> {
     if let Some(DataTarget::File(path)) = &args.target {
         let mut words = vec![path.clone()];
         words.extend(
@@ -147,7 +147,11 @@ pub(super) fn print_undo(
     args: &DataRestore,
 ) {
     let mut restores = Vec::from_iter(done.iter().map(|(it, _)| it));
-    restores.retain(|it| scope.previous_directory(it).is_some_and(|it| !is_lost(it)));
+    restores.retain(|it| {
+        scope
+            .data_directory_before_restore(it)
+            .is_some_and(|it| !is_lost(it))
+    });
     let Some(first) = restores.first() else {
         return;
     };
@@ -170,7 +174,8 @@ pub(super) fn print_undo(
     let mut line = "'aurora data list' shows what was replaced.".to_owned();
     if let Some(suffix) = earliest {
         let command = |target| format!("aurora data restore {target} --from={suffix}");
-        let undo = Vec::from_iter(targets(&restores, args).into_iter().map(command)).join("; ");
+        let undo =
+            Vec::from_iter(undo_targets(&restores, args).into_iter().map(command)).join("; ");
         line += &format!(" To undo the restore, run: {undo}");
         session.ctx.report("undo", undo);
     }
@@ -191,7 +196,7 @@ fn first_replaced_suffix<'l>(
             && found
                 .name
                 .iter()
-                .all(|it| scope.find(job, instance, it).is_none())
+                .all(|it| scope.find_data_directory(job, instance, it).is_none())
     };
     let replaced = listed
         .iter()

@@ -69,7 +69,7 @@ impl<'a> Notes<'a> {
 
     /// Whether a service can answer now. A migration needs its database, whereas a site on an older schema may not
     /// become ready before the migration.
-    pub(super) fn can_answer(&self, job: &Job) -> bool {
+    pub(super) fn can_service_answer(&self, job: &Job) -> bool {
         software::is_restored_as_database(&job.runtime)
             || !self
                 .due
@@ -89,7 +89,7 @@ impl<'a> Notes<'a> {
     }
 
     /// Names the due jobs. The restore does not run them, because the user may be undoing one.
-    pub(super) fn report_due(&self, session: &mut Session<'_, '_>) {
+    pub(super) fn report_due_jobs(&self, session: &mut Session<'_, '_>) {
         let mut commands = Vec::new();
         for job in &self.due {
             // The migration of an unfinished deploy would break the services that it has not reached.
@@ -119,7 +119,7 @@ impl<'a> Notes<'a> {
 
     /// Names the other batch jobs beside `owners`. Their times say nothing about the data of another job or
     /// environment, and are not recorded below feature level 8.
-    pub(super) fn report_unknown(
+    pub(super) fn report_other_batch_jobs(
         &self,
         session: &mut Session<'_, '_>,
         deployed: &[Job],

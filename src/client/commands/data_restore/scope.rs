@@ -35,7 +35,7 @@ impl Scope {
     pub(super) fn read(session: &mut Session<'_, '_>, args: &DataRestore) -> Outcome<Self> {
         let (targets, from_file) = match &args.target {
             Some(DataTarget::Job(name)) => {
-                let (key, from_file) = resolve(session, &name.job, args)?;
+                let (key, from_file) = resolve_target_job(session, &name.job, args)?;
                 (vec![key], from_file)
             }
             Some(DataTarget::File(path)) => {
@@ -68,7 +68,12 @@ impl Scope {
         self.from_file.as_ref().unwrap_or(&self.deployed)
     }
 
-    pub(super) fn find(&self, job: &JobKey, instance: i32, name: &String) -> Option<&DataStatus> {
+    pub(super) fn find_data_directory(
+        &self,
+        job: &JobKey,
+        instance: i32,
+        name: &String,
+    ) -> Option<&DataStatus> {
         let mut directories = self.directories.iter();
         directories.find(|it| {
             (job_of(it).as_ref(), it.instance, it.name.as_ref())
@@ -77,7 +82,10 @@ impl Scope {
     }
 
     /// Returns a data directory that the restored instance had before the restore.
-    pub(super) fn previous_directory(&self, restore: &Restore<'_>) -> Option<&DataStatus> {
+    pub(super) fn data_directory_before_restore(
+        &self,
+        restore: &Restore<'_>,
+    ) -> Option<&DataStatus> {
         self.directories_of(restore.owner)
             .find(|it| it.instance == restore.request.instance)
     }
@@ -188,7 +196,8 @@ impl Scope {
         name: &String,
         time_ms: i64,
     ) -> Vec<&str> {
-        let found = self.find(&restore.owner.key.job, restore.request.instance, name);
+        let found =
+            self.find_data_directory(&restore.owner.key.job, restore.request.instance, name);
         let copies = found
             .into_iter()
             .flat_map(|it| it.copy.iter().chain(&it.other_copies));
@@ -275,7 +284,7 @@ pub(super) fn is_lost(directory: &DataStatus) -> bool {
 
 /// Returns the key of a job. Also returns the jobs from the job file if the deployed jobs lack the backup
 /// configuration.
-fn resolve(
+fn resolve_target_job(
     session: &mut Session<'_, '_>,
     name: &JobName,
     args: &DataRestore,

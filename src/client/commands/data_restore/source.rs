@@ -35,7 +35,7 @@ fn parse_job(text: &str, owner: &JobKey, instance: i32) -> Outcome<(JobKey, i32)
 
 /// Lists backups with the latest value of the repository's secret, which may be a correction. Falls back to the
 /// deployed value: if the latest value was never deployed, only the previous repository may have backups.
-fn list(
+fn list_backups(
     session: &mut Session<'_, '_>,
     scope: &Scope,
     restore: &mut Restore<'_>,
@@ -58,7 +58,7 @@ fn list(
 }
 
 /// Returns the backups from which the directory `name` can be restored. `job` is its backup job.
-pub(super) fn copies(
+pub(super) fn restorable_backups(
     session: &mut Session<'_, '_>,
     scope: &Scope,
     restore: &mut Restore<'_>,
@@ -66,13 +66,13 @@ pub(super) fn copies(
     args: &DataRestore,
 ) -> Outcome<Vec<SavedCopy>> {
     let Some(from) = &args.from else {
-        return list(session, scope, restore, job, None);
+        return list_backups(session, scope, restore, job, None);
     };
     let (source, instance) = parse_job(from, &restore.owner.key.job, restore.request.instance)?;
     restore.is_from_other_environment = source.environment() != restore.owner.key.job.environment();
     let key = format!("{source}/{instance}/{name}");
-    let mut copies = list(session, scope, restore, job, Some(&key))?;
-    let current = scope.find(&source, instance, name);
+    let mut copies = list_backups(session, scope, restore, job, Some(&key))?;
+    let current = scope.find_data_directory(&source, instance, name);
     let series = current.and_then(|it| it.identity.as_deref());
     let origin = current
         .and_then(|it| it.origin.as_ref())
@@ -86,8 +86,8 @@ pub(super) fn copies(
     Ok(copies)
 }
 
-/// The error for a directory of which [`copies`] has found none.
-pub(super) fn no_backup(
+/// The error for a directory of which [`restorable_backups`] has found none.
+pub(super) fn no_backup_error(
     restore: &Restore<'_>,
     job: &Job,
     name: &str,
@@ -168,7 +168,8 @@ pub(super) fn plan_copies<'s>(
             .runtime
             .own_data()
             .filter(|name| args.name.iter().all(|it| it == *name));
-        let found = Vec::from_iter(names.filter_map(|it| scope.find(&source, number, it)));
+        let found =
+            Vec::from_iter(names.filter_map(|it| scope.find_data_directory(&source, number, it)));
         // An instance that the old job never had stays as it is.
         if found.is_empty() && !planned.is_empty() {
             continue;

@@ -114,7 +114,7 @@ impl Restore<'_> {
 
     /// Runs the backup job's program for a query before the actual restore. The restore can continue if the query
     /// fails.
-    fn query(
+    fn run_backup_query(
         &mut self,
         session: &mut Session<'_, '_>,
         job: &Job,
@@ -135,7 +135,8 @@ impl Restore<'_> {
         job: &Job,
         other: Option<&str>,
     ) -> Outcome<Vec<SavedCopy>> {
-        let output = self.query(session, job, &[&["list"], other.as_slice()].concat())?;
+        let output =
+            self.run_backup_query(session, job, &[&["list"], other.as_slice()].concat())?;
         serde_json::from_slice(&output).map_err(|error| {
             CommandError::failure(format!("Cannot read the list of backups: {error}"))
         })
@@ -157,7 +158,9 @@ impl Restore<'_> {
                 .into_iter()
                 .chain(unknown.iter().map(|it| it.id.as_str())),
         );
-        let output = self.query(session, job, &words).unwrap_or_default();
+        let output = self
+            .run_backup_query(session, job, &words)
+            .unwrap_or_default();
         let sizes: Vec<Option<u64>> = serde_json::from_slice(&output).unwrap_or_default();
         for (copy, size) in unknown.into_iter().zip(sizes) {
             copy.size = size;
@@ -165,7 +168,7 @@ impl Restore<'_> {
     }
 
     /// Fills the new directories. Nothing that a job uses changes yet.
-    pub(super) fn fill(
+    pub(super) fn fill_new_directories(
         &mut self,
         session: &mut Session<'_, '_>,
         parts: &mut [Part<'_>],

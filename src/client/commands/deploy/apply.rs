@@ -106,7 +106,7 @@ impl<'a> Rollout<'a> {
                 self.await_watches(session)?;
             }
         }
-        self.observe_workers(session)?;
+        self.watch_workers_for_crashes(session)?;
         self.check_services(session)?;
         let changed = self.steps.iter().filter(|it| it.action.is_change());
         for step in changed.clone().filter(|it| it.kind == Kind::Service) {
@@ -120,7 +120,7 @@ impl<'a> Rollout<'a> {
 
     /// Monitors each service that is deployed after a watched service for crashes, for the length of that watch. A
     /// worker loads the same code as the web service, but the worker's own update ends after two seconds.
-    fn observe_workers(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
+    fn watch_workers_for_crashes(&self, session: &mut Session<'_, '_>) -> Result<(), Failure> {
         if self.args.no_watch {
             return Ok(());
         }

@@ -44,7 +44,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         .iter_mut()
         .filter(|it| args.prune && it.is_prunable)
     {
-        leftover.note_major_changes(session);
+        leftover.collect_removal_consequences(session);
     }
     session.ctx.report("jobs", render::json(&steps, &[]));
     session.ctx.report(
@@ -263,8 +263,8 @@ fn plan_all(
     sequence::order_domain_moves(&mut steps);
     data::plan(session, &file.application, leftovers.as_deref(), &mut steps);
     image_users::plan(session, &mut steps);
-    secrets::plan(session, &file.application, &mut steps);
-    sequence::list_remaining(&mut steps);
+    secrets::add_secret_warnings(session, &file.application, &mut steps);
+    sequence::record_remaining_jobs(&mut steps);
     if steps.iter().any(undo::is_together) {
         // Below feature level 8, the scheduler does not continue deploys, so one that joins an update reuses its ID.
         let joined = steps
@@ -284,7 +284,7 @@ fn plan_all(
 
 /// A step whose plan has failed has no deployed job, so it gets all warnings. One of them may explain the failure.
 fn print_job_warnings(session: &mut Session<'_, '_>, step: &Step, printed: &mut BTreeSet<String>) {
-    for warning in warnings::on_load(&step.job, step.deployed()) {
+    for warning in warnings::lines_on_load(&step.job, step.deployed()) {
         if printed.insert(warning.clone()) {
             session.ctx.print_error_block(&warning);
         }

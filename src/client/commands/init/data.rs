@@ -1,9 +1,9 @@
 //! Chooses how a project keeps its data: in the working directory of one service, or at the paths that its framework's
 //! configuration names, which several jobs can share.
 
-use super::env::AUXILIARY;
+use super::env::NON_PRODUCTION_PATHS;
 use super::project::Project;
-use super::tree::{Tree, join, regex};
+use super::tree::{Tree, join_within_project, regex};
 use aurora_model::is_identifier;
 use std::path::Path;
 
@@ -14,7 +14,7 @@ const SQLITE_FILE_PATTERN: &str = r"\w\.(db3?|sqlite3?)$";
 
 /// Chooses between one service that keeps its working directory and separate jobs. For separate jobs, declares the
 /// SQLite databases that were not found yet.
-pub(super) fn add(project: &mut Project, tree: &Tree) {
+pub(super) fn add_data_paths(project: &mut Project, tree: &Tree) {
     let needs_separate_jobs =
         project.is_static || project.has_database_server || project.processes.len() > 1;
     if !needs_separate_jobs {
@@ -33,17 +33,17 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
     }
     // If no framework setting names the database, use the database files that a local run has left.
     if !project.knows_databases {
-        let auxiliary = regex(AUXILIARY);
+        let auxiliary = regex(NON_PRODUCTION_PATHS);
         for path in tree.databases() {
             if !tree.committed.contains(path) && !auxiliary.is_match(path) {
-                declare(project, path);
+                declare_data_path(project, path);
             }
         }
     }
 }
 
 /// Returns the value of each assignment to a setting in a configuration file. `name` is a pattern.
-pub(super) fn values_of(name: &str, configuration: &str) -> Vec<String> {
+pub(super) fn setting_values(name: &str, configuration: &str) -> Vec<String> {
     let assignment = regex(&format!(
         r#"(?m)^[^#\n]*\b(?:{name})['"]?\]?\s*[:=]((?:.*\\\r?\n)*.*)"#
     ));
@@ -52,7 +52,7 @@ pub(super) fn values_of(name: &str, configuration: &str) -> Vec<String> {
 }
 
 /// Returns the path in the project that an expression such as `BASE_DIR / 'var' / 'a.db'` builds.
-fn path_in(expression: &str, url_base: &str) -> Option<String> {
+fn path_in_expression(expression: &str, url_base: &str) -> Option<String> {
     let mut path = String::new();
     for string in regex(QUOTED_PATH_PATTERN).captures_iter(expression) {
         let name = &string[2];
@@ -64,32 +64,32 @@ fn path_in(expression: &str, url_base: &str) -> Option<String> {
             continue;
         }
         if string.get(1).is_some() {
-            return join(url_base, name);
+            return join_within_project(url_base, name);
         }
         path = format!("{path}/{name}");
     }
-    join("", &path)
+    join_within_project("", &path)
 }
 
 /// Declares the SQLite database that a setting has as its value, unless production uses a server.
 pub(super) fn declare_database(project: &mut Project, expression: &str) {
-    let path = path_in(expression, project.sqlite_url_base)
+    let path = path_in_expression(expression, project.sqlite_url_base)
         .filter(|it| regex(SQLITE_FILE_PATTERN).is_match(it));
     if let Some(path) = path.filter(|_| !project.has_database_server) {
-        declare(project, &path);
+        declare_data_path(project, &path);
         project.knows_databases = true;
     }
 }
 
 /// Declares the directory that a setting has as its value.
 pub(super) fn declare_directory(project: &mut Project, expression: &str) {
-    if let Some(path) = path_in(expression, "") {
-        declare(project, &format!("{path}/"));
+    if let Some(path) = path_in_expression(expression, "") {
+        declare_data_path(project, &format!("{path}/"));
     }
 }
 
 /// Declares a file, or a directory with a trailing slash, unless it overlaps with an earlier path.
-pub(super) fn declare(project: &mut Project, path: &str) {
+pub(super) fn declare_data_path(project: &mut Project, path: &str) {
     let overlaps = |it: &String| Path::new(path).starts_with(it) || Path::new(it).starts_with(path);
     // Braces would be a template reference in a job file. The other characters are special in `.gitignore`.
     if project.data.values().any(overlaps) || path.contains(['{', '*', '?', '[', '!', '#']) {
@@ -126,8 +126,12 @@ mod tests {
             ("OTHER_NAME = 'a.db'", ""),
             ("# NAME = 'a.db'", ""),
         ] {
-            let values = values_of("NAME", line);
-            let paths = String::from_iter(values.iter().filter_map(|it| path_in(it, "instance")));
+            let values = setting_values("NAME", line);
+            let paths = String::from_iter(
+                values
+                    .iter()
+                    .filter_map(|it| path_in_expression(it, "instance")),
+            );
             assert_eq!(paths, expected, "{line}");
         }
     }

@@ -89,7 +89,7 @@ impl Deployed {
     pub(super) fn free_application(&self, name: &str, project: &mut Project) -> String {
         let free = free_name(name, &self.applications);
         if free != name {
-            project.urgent_note(&format!(
+            project.add_urgent_note(&format!(
                 "The application '{name}' exists or has secrets, so this is '{free}'. To update it instead, use its names and ports."
             ));
         }
@@ -97,7 +97,7 @@ impl Deployed {
     }
 
     /// Without a role in the file, a colleague's deploy would start a second copy of the application.
-    pub(super) fn role(&self, login: &str, project: &mut Project) -> Option<String> {
+    pub(super) fn choose_role(&self, login: &str, project: &mut Project) -> Option<String> {
         if self.role.is_some() {
             return self.role.clone();
         }

@@ -7,7 +7,7 @@ use crate::secret_input::{is_debug, is_reserved, read_env_file};
 use std::collections::BTreeMap;
 
 /// Paths that production does not use.
-pub(super) const AUXILIARY: &str =
+pub(super) const NON_PRODUCTION_PATHS: &str =
     r"(^|[/._-])(conftest|docs?|e2e|examples?|fixtures|specs?|tests?|testing)[/._-]";
 const SERVER_URL: &str = r"^(mariadb|mongodb|mysql|postgres)[\w+]*://";
 /// The variables that select a database server, unless they name a file.
@@ -48,7 +48,7 @@ fn read_all(project: &mut Project, tree: &Tree) -> BTreeMap<String, (String, &'s
 }
 
 /// Adds the variables of the file for production, or else those for development.
-pub(super) fn add(project: &mut Project, tree: &Tree) {
+pub(super) fn add_variables(project: &mut Project, tree: &Tree) {
     let mut omitted = Vec::new();
     let (sqlite_url, server_url) = (regex(SQLITE_URL), regex(SERVER_URL));
     for (name, (value, file)) in read_all(project, tree) {
@@ -67,13 +67,13 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
                 project.secrets.insert(name);
             }
         } else if is_sqlite_path {
-            project.set(&name, &value);
+            project.set_variable(&name, &value);
             project.note(&format!("{name} is the SQLite database of {file}. To use a server, change it in the job file."));
         } else if tree.committed.contains(file) || is_reserved(&name) {
             // A committed file is uploaded, so the application reads it as it does on the developer's machine.
         } else if is_debug(&name) && is_off(&value) {
             // Without it, the application may fall back to debugging.
-            project.set(&name, &value);
+            project.set_variable(&name, &value);
         } else if is_for_development(&name, &value) {
             omitted.push(name);
         } else {
@@ -89,7 +89,7 @@ pub(super) fn add(project: &mut Project, tree: &Tree) {
 }
 
 /// Points out a template of variables, if no env file was made from it.
-pub(super) fn note_example(project: &mut Project) {
+pub(super) fn note_env_template(project: &mut Project) {
     let own = [".env", ".env.local", ".env.production"];
     let examples = [".env.example", ".env.sample", ".env.template", ".env.dist"];
     if let Some(example) = examples.into_iter().find(|it| is_file(it))

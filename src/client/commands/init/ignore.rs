@@ -1,7 +1,7 @@
 //! Extends `.auroraignore`, which applies on top of what Git ignores.
 
 use super::project::Project;
-use super::tree::{Tree, file_name, mentions, regex};
+use super::tree::{Tree, file_contains, file_name, regex};
 use crate::args::default_file::is_file;
 use aurora_base::config_file;
 use aurora_protocol::inspection::SQLITE_JOURNALS;
@@ -30,8 +30,8 @@ pub(super) fn write(project: &mut Project, tree: &Tree) -> io::Result<()> {
         .union(&databases)
         .filter(|it| !tree.has_committed(it))
     {
-        excluded.push(pattern(path));
-        excluded.extend(SQLITE_JOURNALS.map(|it| pattern(path) + it));
+        excluded.push(literal_pattern(path));
+        excluded.extend(SQLITE_JOURNALS.map(|it| literal_pattern(path) + it));
     }
     // Paths that are uploaded although an exclusion pattern matches them.
     let mut reincluded =
@@ -44,16 +44,19 @@ pub(super) fn write(project: &mut Project, tree: &Tree) -> io::Result<()> {
         let placeholders = placeholders(directory, tree);
         // A negated pattern has no effect below an excluded directory, so exclude the directory's contents instead.
         let below = if placeholders.is_empty() { "" } else { "/**" };
-        excluded.push(pattern(directory.trim_end_matches('/')) + below);
+        excluded.push(literal_pattern(directory.trim_end_matches('/')) + below);
         reincluded.extend(placeholders);
     }
     // The generated build steps use the lock files that exist here, even a lock file that is not committed.
     let locks = LOCK_FILES.split(' ');
-    let locks = locks
-        .filter(|it| is_file(it) && !tree.committed.contains(*it) && mentions(".gitignore", it));
+    let locks = locks.filter(|it| {
+        is_file(it) && !tree.committed.contains(*it) && file_contains(".gitignore", it)
+    });
     reincluded.extend(locks.map(str::to_owned));
-    let exceptions = reincluded.iter().map(|it| format!("!{}", pattern(it)));
-    let added = prepend(excluded.into_iter().chain(exceptions).collect())?;
+    let exceptions = reincluded
+        .iter()
+        .map(|it| format!("!{}", literal_pattern(it)));
+    let added = prepend_missing_patterns(excluded.into_iter().chain(exceptions).collect())?;
 
     let describe = |heading: &str, paths: Vec<&str>| {
         (!paths.is_empty()).then(|| format!("{heading}: {}", paths.join(" ")))
@@ -101,7 +104,7 @@ fn is_example(path: &str) -> bool {
 }
 
 /// Returns the pattern that matches only this path.
-fn pattern(path: &str) -> String {
+fn literal_pattern(path: &str) -> String {
     let mut pattern = "/".to_owned();
     for character in path.chars() {
         if "\\*?[".contains(character) {
@@ -117,7 +120,7 @@ fn pattern(path: &str) -> String {
 }
 
 /// Prepends the patterns that `.auroraignore` lacks, and returns them.
-fn prepend(mut patterns: Vec<String>) -> io::Result<Vec<String>> {
+fn prepend_missing_patterns(mut patterns: Vec<String>) -> io::Result<Vec<String>> {
     let text = match config_file::read(Path::new(FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         text => text?,

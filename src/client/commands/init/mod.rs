@@ -55,7 +55,7 @@ pub(crate) fn init(session: &mut Session<'_, '_>) -> Outcome {
     ignore::write(&mut project, &tree)
         .map_err(|error| failed(format!("{}: {error}", ignore::FILE)))?;
     let application = deployed.free_application(&name, &mut project);
-    let role = deployed.role(&ctx.settings.user, &mut project);
+    let role = deployed.choose_role(&ctx.settings.user, &mut project);
     let jobs = deployed.free_jobs(&application, &mut project);
     let text = render::job_file(&application, role.as_deref(), &project, &jobs);
     let written = File::create_new(&path).and_then(|mut it| it.write_all(text.as_bytes()));
@@ -69,7 +69,7 @@ pub(crate) fn init(session: &mut Session<'_, '_>) -> Outcome {
 fn summary(path: &str, application: &str, project: &Project, tree: &Tree) -> Vec<String> {
     let values = env::production_file(tree);
     let mut commands = Vec::new();
-    let mut lines = vec![format!("Created {path}: {}.", project.shape())];
+    let mut lines = vec![format!("Created {path}: {}.", project.describe_jobs())];
     let mut notes = Vec::from_iter(project.all_notes().cloned());
     if !project.secrets.is_empty() {
         let names = Vec::from_iter(project.secrets.iter().map(String::as_str)).join(", ");

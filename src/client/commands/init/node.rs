@@ -1,7 +1,7 @@
 //! Node.js projects: npm, pnpm and Yarn, with Prisma and the common frameworks.
 
 use super::project::{Project, Stage};
-use super::tree::{capture, join, mentions, read, regex, text};
+use super::tree::{file_contains, first_capture, join_within_project, read, read_or_empty, regex};
 use super::version::{Pin, Runtime, TOOL_VERSIONS, tool_version};
 use super::{data, npm};
 use crate::args::default_file::is_file;
@@ -29,9 +29,10 @@ const DEVELOPMENT_SERVER: &str = r"(?x)
     | (ng|vue-cli-service|webpack)\ serve | gatsby\ develop | hexo\ server | webpack-dev-server
     | eleventy\ .*--serve )\b | ^(npx\ )?parcel($|\ [^b]) | ^(npx\ )?vite(\ dev|\ serve|\ --.*)?$";
 /// Other scripts that are probably meant for development.
-const WATCHER: &str = r"--(serve|watch)\b|(^|[ :/])(dev|develop|nodemon|ts-node-dev)($|[ :])";
+const DEVELOPMENT_SCRIPT: &str =
+    r"--(serve|watch)\b|(^|[ :/])(dev|develop|nodemon|ts-node-dev)($|[ :])";
 /// The output directories of the generators of static sites, by the command in their `build` script.
-const GENERATORS: [(&str, &str); 8] = [
+const STATIC_SITE_GENERATORS: [(&str, &str); 8] = [
     ("astro build", "dist"),
     ("docusaurus build", "build"),
     ("eleventy", "_site"),
@@ -42,7 +43,7 @@ const GENERATORS: [(&str, &str); 8] = [
     ("vue-cli-service build", "dist --single"),
 ];
 /// Where the server of a static site is installed, apart from the project's packages.
-const STATIC_SERVER: &str = ".static-server";
+const SITE_SERVER_DIRECTORY: &str = ".static-server";
 
 const PRISMA_SCHEMA: &str = "prisma/schema.prisma";
 
@@ -65,7 +66,7 @@ pub(super) fn add_build(project: &mut Project) -> Result<Option<Package>, String
     let package = Package { json, manager };
     // Since version 7, no install script generates the client.
     if package.has_prisma() {
-        project.step(Stage::Script, &package.program("prisma generate"));
+        project.step(Stage::Script, &package.program_command("prisma generate"));
     }
     let mut scripts = ["build", "compile"].into_iter();
     if let Some(name) = scripts.find(|it| package.script(it).is_some()) {
@@ -88,8 +89,8 @@ pub(super) fn add_build(project: &mut Project) -> Result<Option<Package>, String
 fn add_version_check(project: &mut Project, json: &Value) {
     let engine = json["engines"]["node"].as_str().unwrap_or_default();
     match Pin::first(&[
-        (".nvmrc", &text(".nvmrc")),
-        (".node-version", &text(".node-version")),
+        (".nvmrc", &read_or_empty(".nvmrc")),
+        (".node-version", &read_or_empty(".node-version")),
         (TOOL_VERSIONS, &tool_version("node(?:js)?")),
         ("package.json", engine),
     ]) {
@@ -115,18 +116,18 @@ fn add_install(project: &mut Project, json: &Value) -> &'static str {
     }
     let arguments = match lock {
         None => "install",
-        Some(("yarn", file)) if mentions(file, "__metadata:") => "install --immutable",
+        Some(("yarn", file)) if file_contains(file, "__metadata:") => "install --immutable",
         Some(_) => "install --frozen-lockfile",
     };
     if manager == "npm" {
-        project.tool(manager);
-        npm::add(project, json, lock.map(|it| it.1));
+        project.require_tool(manager);
+        npm::add_install_steps(project, json, lock.map(|it| it.1));
     } else if pinned.is_some() {
-        project.tool("corepack");
+        project.require_tool("corepack");
         let install = format!("corepack {manager} {arguments} && {ENABLE} {manager}");
         project.step(Stage::Install, &install);
     } else {
-        project.tool(manager);
+        project.require_tool(manager);
         project.step(Stage::Install, &format!("{manager} {arguments}"));
     }
     manager
@@ -141,21 +142,21 @@ impl Package {
         if self.has_prisma() {
             self.add_prisma(project);
         } else if let Some(script) = migration {
-            project.migrate(&format!("{} run {script}", self.manager));
+            project.add_migration_job(&format!("{} run {script}", self.manager));
         }
-        if self.has("@astrojs/node") {
+        if self.has_dependency("@astrojs/node") {
             project.note("Behind a domain, Astro rejects forms unless security.allowedDomains lists that domain.");
         }
         if !project.needs_server() {
             return;
         }
-        if let Some(command) = self.server() {
-            project.serve(&command);
+        if let Some(command) = self.server_command() {
+            project.add_web_server(&command);
             let start = self
                 .script("start")
                 .filter(|_| command == format!("{} start", self.manager));
-            if start.is_some_and(|it| regex(WATCHER).is_match(it)) {
-                project.urgent_note(
+            if start.is_some_and(|it| regex(DEVELOPMENT_SCRIPT).is_match(it)) {
+                project.add_urgent_note(
                     "The script 'start' seems to run a development server, which may show drafts, sources or errors to \
                      visitors: give the web job the command for production.",
                 );
@@ -164,20 +165,21 @@ impl Package {
             project.is_static = true;
             // With --prefix, npm would not read the host's settings, such as its registry.
             let install = format!(
-                "mkdir {STATIC_SERVER} && cd {STATIC_SERVER} && echo {{}} > package.json && npm install sirv-cli@3"
+                "mkdir {SITE_SERVER_DIRECTORY} && cd {SITE_SERVER_DIRECTORY} && echo {{}} > package.json && \
+                 npm install sirv-cli@3"
             );
             project.step(Stage::InstallFrom(Vec::new()), &install);
             // Browsers must revalidate a page, because the next build removes the scripts that it names.
-            project.serve(&format!(
-                "{STATIC_SERVER}/node_modules/.bin/sirv {site} --host 0.0.0.0 --port $PORT --etag --maxage 0"
+            project.add_web_server(&format!(
+                "{SITE_SERVER_DIRECTORY}/node_modules/.bin/sirv {site} --host 0.0.0.0 --port $PORT --etag --maxage 0"
             ));
-        } else if self.has("@sveltejs/kit") {
+        } else if self.has_dependency("@sveltejs/kit") {
             project.note("SvelteKit needs @sveltejs/adapter-node, whose command is 'node build'.");
         }
     }
 
     fn add_prisma(&self, project: &mut Project) {
-        let schema = text(PRISMA_SCHEMA);
+        let schema = read_or_empty(PRISMA_SCHEMA);
         // Up to version 6, the schema has the URL, and a path in it is relative to the schema.
         if regex(r"(?m)^\s*url\s*=").is_match(&schema) {
             project.sqlite_url_base = "prisma";
@@ -186,20 +188,20 @@ impl Package {
         let has_url =
             project.env.contains_key("DATABASE_URL") || project.secrets.contains("DATABASE_URL");
         if is_sqlite && !schema.contains("\"file:") && !has_url {
-            project.set("DATABASE_URL", "file:./production.db");
+            project.set_variable("DATABASE_URL", "file:./production.db");
             project.has_database_server = false;
         }
-        for url in data::values_of("url", &schema) {
+        for url in data::setting_values("url", &schema) {
             data::declare_database(project, &url);
         }
         if Path::new("prisma/migrations").is_dir() {
-            project.migrate(&self.program("prisma migrate deploy"));
+            project.add_migration_job(&self.program_command("prisma migrate deploy"));
         } else if is_sqlite {
-            project.migrate(&self.program("prisma db push"));
+            project.add_migration_job(&self.program_command("prisma db push"));
         }
     }
 
-    fn server(&self) -> Option<String> {
+    fn server_command(&self) -> Option<String> {
         let manager = self.manager;
         // Nest's `start` compiles the project again.
         if self.script("start:prod").is_some() {
@@ -210,50 +212,56 @@ impl Package {
             return Some(format!("{manager} start"));
         }
         if self.builds_with("next build") {
-            return Some(self.program("next start"));
+            return Some(self.program_command("next start"));
         }
-        let main = if self.has("nuxt") && !self.builds_with("generate") {
+        let main = if self.has_dependency("nuxt") && !self.builds_with("generate") {
             ".output/server/index.mjs"
-        } else if self.has("@sveltejs/adapter-node") {
+        } else if self.has_dependency("@sveltejs/adapter-node") {
             "build"
-        } else if self.has("@astrojs/node") {
-            let node = self.program("node dist/server/entry.mjs");
+        } else if self.has_dependency("@astrojs/node") {
+            let node = self.program_command("node dist/server/entry.mjs");
             return Some(format!("HOST=0.0.0.0 {node}"));
         } else {
             let files = ["server.js", "index.js", "app.js"];
             // A bundler's entry point may have one of these names too.
-            let is_server = |it: &&str| is_file(it) && !mentions("index.html", it);
+            let is_server = |it: &&str| is_file(it) && !file_contains("index.html", it);
             files.into_iter().find(is_server)?
         };
-        Some(self.program(&format!("node {main}")))
+        Some(self.program_command(&format!("node {main}")))
     }
 
     /// Returns the output directory of a static site, with the option that sends all routes to its one page.
     fn static_site(&self) -> Option<String> {
-        if self.has("nuxt") {
+        if self.has_dependency("nuxt") {
             Some(".output/public".to_owned())
-        } else if self.has("@sveltejs/adapter-static") {
+        } else if self.has_dependency("@sveltejs/adapter-static") {
             Some("build".to_owned())
-        } else if let Some((_, output)) = GENERATORS.iter().find(|it| self.builds_with(it.0)) {
+        } else if let Some((_, output)) = STATIC_SITE_GENERATORS
+            .iter()
+            .find(|it| self.builds_with(it.0))
+        {
             Some((*output).to_owned())
         } else if self.builds_with("vite build") {
-            let config = ["js", "mjs", "mts", "ts"].map(|it| text(&format!("vite.config.{it}")));
+            let config =
+                ["js", "mjs", "mts", "ts"].map(|it| read_or_empty(&format!("vite.config.{it}")));
             let path_of = |name| {
-                capture(
+                first_capture(
                     &format!(r#"\b{name}:\s*["']([\w.][\w./-]*)["']"#),
                     &config.concat(),
                 )
             };
             let root = path_of("root").unwrap_or_default();
-            let output = join(&root, path_of("outDir").as_deref().unwrap_or("dist"))?;
-            is_file(&join(&root, "index.html")?).then(|| format!("{output} --single"))
+            let output =
+                join_within_project(&root, path_of("outDir").as_deref().unwrap_or("dist"))?;
+            is_file(&join_within_project(&root, "index.html")?)
+                .then(|| format!("{output} --single"))
         } else {
             None
         }
     }
 
     /// With Plug'n'Play, only Yarn can locate the dependencies.
-    fn program(&self, command: &str) -> String {
+    fn program_command(&self, command: &str) -> String {
         if self.manager == "yarn" {
             format!("yarn {command}")
         } else {
@@ -269,7 +277,7 @@ impl Package {
         self.script("build").is_some_and(|it| it.contains(command))
     }
 
-    fn has(&self, dependency: &str) -> bool {
+    fn has_dependency(&self, dependency: &str) -> bool {
         let sections = ["dependencies", "devDependencies"];
         sections
             .iter()
@@ -277,6 +285,6 @@ impl Package {
     }
 
     fn has_prisma(&self) -> bool {
-        self.has("prisma") && is_file(PRISMA_SCHEMA)
+        self.has_dependency("prisma") && is_file(PRISMA_SCHEMA)
     }
 }

@@ -1,7 +1,7 @@
 //! Splits npm's install into build steps, so that an edit of the project reruns as few steps as possible.
 
 use super::project::{Project, Stage};
-use super::tree::mentions;
+use super::tree::file_contains;
 use crate::args::default_file::is_file;
 use crate::files::is_git_ignored;
 use serde_json::Value;
@@ -18,7 +18,7 @@ const SELF_CONTAINED_PACKAGES: &str = "@nestjs/core @parcel/watcher @prisma/engi
      esbuild prisma protobufjs sharp sqlite3 unrs-resolver utf-8-validate workerd";
 
 /// Adds the build steps that install the npm dependencies.
-pub(super) fn add(project: &mut Project, package: &Value, lock_file: Option<&str>) {
+pub(super) fn add_install_steps(project: &mut Project, package: &Value, lock_file: Option<&str>) {
     let install = if lock_file.is_some() {
         "npm ci"
     } else {
@@ -28,7 +28,8 @@ pub(super) fn add(project: &mut Project, package: &Value, lock_file: Option<&str
     let has_script = |name: &&str| package["scripts"][*name].is_string();
     // Since npm 12, `npm rebuild` skips the project's own scripts.
     let has_own_scripts = INSTALL_SCRIPTS.iter().any(has_script) || is_file("binding.gyp");
-    let Some(inputs) = inputs(package, lock_file, &lock).filter(|_| !has_own_scripts) else {
+    let Some(inputs) = install_input_files(package, lock_file, &lock).filter(|_| !has_own_scripts)
+    else {
         project.step(Stage::Install, install);
         return;
     };
@@ -74,7 +75,11 @@ fn is_self_contained(lock: &Value) -> bool {
 }
 
 /// Returns the files that an install without scripts reads, or `None` if the install may read other files.
-fn inputs(package: &Value, lock_file: Option<&str>, lock: &Value) -> Option<Vec<String>> {
+fn install_input_files(
+    package: &Value,
+    lock_file: Option<&str>,
+    lock: &Value,
+) -> Option<Vec<String>> {
     let mut inputs = Vec::from_iter(lock_file.map(str::to_owned));
     inputs.push("package.json".to_owned());
     let packages = lock["packages"].as_object();
@@ -99,7 +104,8 @@ fn inputs(package: &Value, lock_file: Option<&str>, lock: &Value) -> Option<Vec<
     }
     inputs.extend(has_settings().then(|| ".npmrc".to_owned()));
     // Settings such as `cafile` name further files.
-    let has_paths = mentions(".npmrc", "file") || inputs.iter().any(|it| mentions(it, "\"file:"));
+    let has_paths =
+        file_contains(".npmrc", "file") || inputs.iter().any(|it| file_contains(it, "\"file:"));
     // In `package.json`, a dependency on a local path needs no `file:` prefix, and there may be no lock file.
     let sections = ["dependencies", "devDependencies"].into_iter();
     let mut ranges = sections.flat_map(|it| package[it].as_object()).flatten();

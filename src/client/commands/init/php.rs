@@ -2,34 +2,36 @@
 
 use super::data;
 use super::project::{Project, Stage};
-use super::tree::mentions;
+use super::tree::file_contains;
 use crate::args::default_file::is_file;
 
-const INSTALL: &str = "composer install --no-dev --no-interaction --optimize-autoloader";
+const COMPOSER_INSTALL: &str = "composer install --no-dev --no-interaction --optimize-autoloader";
 
-pub(super) fn add(project: &mut Project) {
+pub(super) fn configure_project(project: &mut Project) {
     if !is_file("composer.json") {
         if is_file("index.php") {
             project.note("This is a PHP project: run it with a web server that has its rules, as in its image.");
         }
         return;
     }
-    project.tool("composer");
+    project.require_tool("composer");
     if is_file("symfony.lock") {
         // The committed `.env` selects `dev`, whose packages are not installed. The install runs the application.
-        project.set("APP_ENV", "prod");
-        project.step(Stage::Install, &format!("APP_ENV=prod {INSTALL}"));
+        project.set_variable("APP_ENV", "prod");
+        project.step(Stage::Install, &format!("APP_ENV=prod {COMPOSER_INSTALL}"));
     } else {
-        project.step(Stage::Install, INSTALL);
+        project.step(Stage::Install, COMPOSER_INSTALL);
     }
     if is_file("config/packages/doctrine_migrations.yaml") {
-        project.migrate("php bin/console doctrine:migrations:migrate -n --allow-no-migration");
+        project.add_migration_job(
+            "php bin/console doctrine:migrations:migrate -n --allow-no-migration",
+        );
     }
     if is_file("artisan") {
         add_laravel(project);
     }
-    if project.runs("heroku-php-") {
-        project.urgent_note(
+    if project.has_command_with("heroku-php-") {
+        project.add_urgent_note(
             "The Procfile's heroku-php command is specific to Heroku: replace it with your server.",
         );
     }
@@ -43,31 +45,31 @@ pub(super) fn add(project: &mut Project) {
         None => return,
     };
     if project.needs_server() && root.is_none() {
-        project.urgent_note(
+        project.add_urgent_note(
             "Warning: index.php gets every request, so styles and scripts work only if it passes them on. Otherwise \
              run a web server with the application's own rules, as in its image. Serving the whole directory would \
              publish its data.",
         );
     }
     if project.needs_server() {
-        project.urgent_note("php -S is a development server: use PHP-FPM for a public site.");
+        project.add_urgent_note("php -S is a development server: use PHP-FPM for a public site.");
     }
-    project.serve(&format!("php -S 0.0.0.0:$PORT {target}"));
+    project.add_web_server(&format!("php -S 0.0.0.0:$PORT {target}"));
 }
 
 fn add_laravel(project: &mut Project) {
-    project.set("APP_ENV", "production");
-    project.set("LOG_CHANNEL", "stderr");
+    project.set_variable("APP_ENV", "production");
+    project.set_variable("LOG_CHANNEL", "stderr");
     project.secrets.insert("APP_KEY".to_owned());
     project.step(Stage::Script, "php artisan storage:link");
-    project.migrate("php artisan migrate --force");
-    data::declare(project, "storage/app/");
+    project.add_migration_job("php artisan migrate --force");
+    data::declare_data_path(project, "storage/app/");
     project.knows_databases = true;
     let is_sqlite = match project.variables.get("DB_CONNECTION") {
         Some(connection) => connection == "sqlite",
-        None => mentions("config/database.php", "'DB_CONNECTION', 'sqlite'"),
+        None => file_contains("config/database.php", "'DB_CONNECTION', 'sqlite'"),
     };
     if is_sqlite && !project.has_database_server {
-        data::declare(project, "database/database.sqlite");
+        data::declare_data_path(project, "database/database.sqlite");
     }
 }

@@ -1,6 +1,6 @@
 //! Derives the build, the processes and the data of the project in the working directory.
 
-use super::tree::{Tree, entries, read};
+use super::tree::{Tree, read, visible_names};
 use super::{data, env, go, node, php, python, ruby};
 use crate::args::default_file::is_file;
 use aurora_model::is_identifier;
@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const UNSUPPORTED: &str = "Cargo.toml Dockerfile Pipfile build.gradle build.gradle.kts bun.lock bun.lockb deno.json \
                            mix.exs pdm.lock pom.xml";
 /// Parts of the commands that migrate a database.
-const MIGRATIONS: [&str; 5] = [
+const MIGRATION_COMMAND_PARTS: [&str; 5] = [
     "migrate",
     "db upgrade",
     "upgrade head",
@@ -96,13 +96,13 @@ impl Project {
             processes: parse_procfile(&read("Procfile")?.unwrap_or_default())?,
             ..Self::default()
         };
-        env::add(&mut project, tree);
+        env::add_variables(&mut project, tree);
         // Beside another language, Node.js usually builds assets: its script runs first, and its server counts last.
         let package = node::add_build(&mut project)?;
         python::add(&mut project)?;
-        ruby::add(&mut project);
-        php::add(&mut project);
-        go::add(&mut project)?;
+        ruby::configure_project(&mut project);
+        php::configure_project(&mut project);
+        go::configure_project(&mut project)?;
         if let Some(package) = package {
             package.add_processes(&mut project);
         }
@@ -116,8 +116,8 @@ impl Project {
                 ..Process::new("web", "")
             });
         }
-        data::add(&mut project, tree);
-        env::note_example(&mut project);
+        data::add_data_paths(&mut project, tree);
+        env::note_env_template(&mut project);
         project.steps.sort_by(|a, b| a.0.cmp(&b.0));
         project.add_notes();
         Ok(project)
@@ -139,10 +139,10 @@ impl Project {
                 "pyproject.toml",
                 "requirements.txt",
             ];
-            let mut parts = entries(".");
+            let mut parts = visible_names(".");
             parts.retain(|part| manifests.iter().any(|it| is_file(&format!("{part}/{it}"))));
             if !parts.is_empty() {
-                self.urgent_note(&format!(
+                self.add_urgent_note(&format!(
                     "These directories have projects of their own, so run \"aurora init\" in each instead: {}.",
                     parts.join(", ")
                 ));
@@ -161,7 +161,7 @@ impl Project {
     }
 
     /// Describes the jobs that were chosen, and their cost.
-    pub(super) fn shape(&self) -> String {
+    pub(super) fn describe_jobs(&self) -> String {
         if self.keeps_workdir {
             return "one service that keeps its working directory. It has one instance, and pauses for each deploy".to_owned();
         }
@@ -191,7 +191,7 @@ impl Project {
         self.notes.push(text.to_owned());
     }
 
-    pub(super) fn urgent_note(&mut self, text: &str) {
+    pub(super) fn add_urgent_note(&mut self, text: &str) {
         self.urgent_notes.push(text.to_owned());
     }
 
@@ -200,12 +200,12 @@ impl Project {
         self.urgent_notes.iter().chain(&self.notes)
     }
 
-    pub(super) fn tool(&mut self, name: &str) {
+    pub(super) fn require_tool(&mut self, name: &str) {
         self.tools.push(name.to_owned());
     }
 
     /// Sets a variable, unless the user has set it for production. It replaces a secret from a file for development.
-    pub(super) fn set(&mut self, name: &str, value: &str) {
+    pub(super) fn set_variable(&mut self, name: &str, value: &str) {
         if self.imported.contains(name) {
             return;
         }
@@ -219,7 +219,7 @@ impl Project {
     }
 
     /// Whether a process has this text in its command.
-    pub(super) fn runs(&self, text: &str) -> bool {
+    pub(super) fn has_command_with(&self, text: &str) -> bool {
         let mut commands = self.processes.iter().flat_map(|it| &it.command);
         commands.any(|it| it.contains(text))
     }
@@ -229,7 +229,7 @@ impl Project {
     }
 
     /// Adds the web server, unless the Procfile or another language has supplied the services.
-    pub(super) fn serve(&mut self, command: &str) {
+    pub(super) fn add_web_server(&mut self, command: &str) {
         if self.needs_server() {
             self.note("Check the web job's command: it must listen on $PORT.");
             self.processes.push(Process::new("web", command));
@@ -245,11 +245,14 @@ impl Project {
     }
 
     pub(super) fn has_migration(&self) -> bool {
-        self.processes.iter().any(|it| !it.is_service) || MIGRATIONS.iter().any(|it| self.runs(it))
+        self.processes.iter().any(|it| !it.is_service)
+            || MIGRATION_COMMAND_PARTS
+                .iter()
+                .any(|it| self.has_command_with(it))
     }
 
     /// Adds the job that migrates the database before the services start, unless the project has one.
-    pub(super) fn migrate(&mut self, command: &str) {
+    pub(super) fn add_migration_job(&mut self, command: &str) {
         if !self.has_migration() {
             let migration = Process {
                 is_service: false,

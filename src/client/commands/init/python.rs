@@ -2,7 +2,7 @@
 
 use super::data;
 use super::project::{Project, Stage};
-use super::tree::{capture, entries, mentions, read, regex, text};
+use super::tree::{file_contains, first_capture, read, read_or_empty, regex, visible_names};
 use super::version::{Pin, Runtime, TOOL_VERSIONS, tool_version};
 use crate::args::default_file::is_file;
 use crate::secret_input::is_debug;
@@ -12,13 +12,13 @@ const REQUIREMENTS: &str = "requirements.txt";
 /// A line with a URL or a package name. Such a name can also be that of a local archive.
 const REMOTE: &str = r"^(\w[\w.-]*|[^/]*https?://.*)(\[.*\])?\s*([<>=!~;\\].*)?$";
 /// Distributions have a Poetry that is too old for current lock files. It must not be among the project's packages.
-const POETRY: &str = "$AURORA_BUILD_CACHE/poetry";
+const POETRY_DIRECTORY: &str = "$AURORA_BUILD_CACHE/poetry";
 const SETTINGS_MODULE: &str = "DJANGO_SETTINGS_MODULE";
 /// A line of Django's settings that turns `DEBUG` on unless a variable is set.
 const DEBUG_BY_DEFAULT: &str = r#"(?mx) ^DEBUG \s*=\s* ( True | [^\#\n]*(!=|\bnot\b)
                                   | [^\#\n]*\(["'][A-Z_]+["'][^)\n]*(,\s*|default=)["']?(?i:true|1|on|yes)\b ) .*"#;
 /// By default, Gunicorn serves one request at a time, so one slow client blocks all others.
-pub(super) const THREADS: &str = "--threads 8";
+pub(super) const GUNICORN_THREADS: &str = "--threads 8";
 
 /// The step that installs the dependencies.
 struct Install {
@@ -33,20 +33,23 @@ struct Install {
 pub(super) fn add(project: &mut Project) -> Result<(), String> {
     let manifest = read("pyproject.toml")?.unwrap_or_default();
     let install = find_install(project, &manifest)?;
-    if install.is_some() || project.runs("python") || project.runs("gunicorn") {
-        project.set("PYTHONUNBUFFERED", "1");
+    if install.is_some()
+        || project.has_command_with("python")
+        || project.has_command_with("gunicorn")
+    {
+        project.set_variable("PYTHONUNBUFFERED", "1");
     }
     let files = install.iter().flat_map(|it| &it.files);
-    let packages = String::from_iter(files.map(|it| text(it) + "\n"));
+    let packages = String::from_iter(files.map(|it| read_or_empty(it) + "\n"));
     let packages = packages.to_lowercase().replace('_', "-");
     let has_gunicorn = packages.contains("gunicorn");
-    if has_gunicorn && !project.needs_server() || project.runs("gunicorn") {
+    if has_gunicorn && !project.needs_server() || project.has_command_with("gunicorn") {
         add_gunicorn_threads(project);
     }
     let Some(mut install) = install else {
         return Ok(());
     };
-    let site = entries(".")
+    let site = visible_names(".")
         .into_iter()
         .find(|it| is_file(&format!("{it}/wsgi.py")));
     if is_file("manage.py") {
@@ -57,20 +60,20 @@ pub(super) fn add(project: &mut Project) -> Result<(), String> {
         let module = main_module().map(str::to_owned).or_else(factory_package);
         let module = module.filter(|it| !is_found(it) && wsgi_application().is_none());
         let option = module.map(|it| format!(" --app {it}")).unwrap_or_default();
-        project.migrate(&format!("flask{option} db upgrade"));
+        project.add_migration_job(&format!("flask{option} db upgrade"));
     } else if is_file("alembic.ini") {
-        project.migrate("alembic upgrade head");
-        for url in data::values_of(r"sqlalchemy\.url", &text("alembic.ini")) {
+        project.add_migration_job("alembic upgrade head");
+        for url in data::setting_values(r"sqlalchemy\.url", &read_or_empty("alembic.ini")) {
             data::declare_database(project, &format!("'{}'", url.trim()));
         }
     }
     if packages.contains("flask") {
         add_flask_data(project, &packages);
     }
-    if let Some(command) = server(site, &packages, &manifest) {
-        project.serve(&command);
+    if let Some(command) = server_command(site, &packages, &manifest) {
+        project.add_web_server(&command);
     }
-    if project.runs("gunicorn ") && !has_gunicorn {
+    if project.has_command_with("gunicorn ") && !has_gunicorn {
         install.command += &format!(" && {} gunicorn", install.pip);
         project.note("The build also installs Gunicorn, which the project does not list.");
     }
@@ -86,7 +89,7 @@ fn find_install(project: &mut Project, manifest: &str) -> Result<Option<Install>
     };
     if uses("uv") {
         // uv reads the version of Python itself, and downloads one that the host lacks.
-        project.tool("uv");
+        project.require_tool("uv");
         if is_file("uv.lock") && is_file("poetry.lock") {
             project.note_lock_files("uv", "uv.lock", "poetry.lock");
         }
@@ -101,7 +104,7 @@ fn find_install(project: &mut Project, manifest: &str) -> Result<Option<Install>
     let pip = ".venv/bin/pip install";
     let is_package = manifest.contains("[project]") || manifest.contains("[build-system]");
     let (stage, command) = if uses("poetry") {
-        poetry(project, manifest)
+        poetry_install_step(project, manifest)
     } else if is_file(REQUIREMENTS) {
         files.clear();
         let stage = if collect_requirements(Path::new(REQUIREMENTS), &mut files)? {
@@ -129,12 +132,12 @@ fn find_install(project: &mut Project, manifest: &str) -> Result<Option<Install>
 
 /// Returns the command for Python, and adds the check of its version.
 fn interpreter(project: &mut Project, manifest: &str) -> String {
-    project.tool("python3 with venv");
-    let range = capture(r#"(?m)^(?:requires-)?python\s*=\s*["'](.*?)["']"#, manifest);
+    project.require_tool("python3 with venv");
+    let range = first_capture(r#"(?m)^(?:requires-)?python\s*=\s*["'](.*?)["']"#, manifest);
     let pin = Pin::first(&[
-        (".python-version", &text(".python-version")),
+        (".python-version", &read_or_empty(".python-version")),
         (TOOL_VERSIONS, &tool_version("python")),
-        ("runtime.txt", &text("runtime.txt")),
+        ("runtime.txt", &read_or_empty("runtime.txt")),
         ("pyproject.toml", &range.unwrap_or_default()),
     ]);
     // A name of pyenv can start with a number, as in `311-shop`.
@@ -158,14 +161,14 @@ fn interpreter(project: &mut Project, manifest: &str) -> String {
     program
 }
 
-fn poetry(project: &mut Project, manifest: &str) -> (Stage, String) {
+fn poetry_install_step(project: &mut Project, manifest: &str) -> (Stage, String) {
     // Poetry is not in the sandbox, and `.venv/bin` is in PATH.
     for command in project.commands() {
         *command = command.replace("poetry run ", "");
     }
     let install = format!(
-        ".venv/bin/python -m venv --clear {POETRY} && {POETRY}/bin/pip install --quiet poetry && \
-         VIRTUAL_ENV=$PWD/.venv {POETRY}/bin/poetry install --only main --no-interaction"
+        ".venv/bin/python -m venv --clear {POETRY_DIRECTORY} && {POETRY_DIRECTORY}/bin/pip install --quiet poetry && \
+         VIRTUAL_ENV=$PWD/.venv {POETRY_DIRECTORY}/bin/poetry install --only main --no-interaction"
     );
     // Without these, Python finds the project's modules in the working directory.
     let needs_root = Path::new("src").is_dir() || manifest.contains(".scripts]");
@@ -183,11 +186,14 @@ fn poetry(project: &mut Project, manifest: &str) -> (Stage, String) {
 
 /// Gives threads to a Gunicorn that the Procfile starts.
 fn add_gunicorn_threads(project: &mut Project) {
-    let named = capture(r"gunicorn.* (?:-c|--config)[ =](\S+)", &text("Procfile"));
-    let config = text(named.as_deref().unwrap_or("gunicorn.conf.py"));
+    let named = first_capture(
+        r"gunicorn.* (?:-c|--config)[ =](\S+)",
+        &read_or_empty("Procfile"),
+    );
+    let config = read_or_empty(named.as_deref().unwrap_or("gunicorn.conf.py"));
     // The variable would override the configuration file, but not the command line.
     if !config.contains("threads") && !project.secrets.contains("GUNICORN_CMD_ARGS") {
-        project.set("GUNICORN_CMD_ARGS", THREADS);
+        project.set_variable("GUNICORN_CMD_ARGS", GUNICORN_THREADS);
     }
 }
 
@@ -202,7 +208,7 @@ fn add_flask_data(project: &mut Project, packages: &str) {
     for package in factory_package().iter() {
         modules.extend(["__init__", "config", "settings"].map(|it| format!("{package}/{it}.py")));
     }
-    let configuration = String::from_iter(modules.iter().map(|it| text(it) + "\n"));
+    let configuration = String::from_iter(modules.iter().map(|it| read_or_empty(it) + "\n"));
     declare_settings(
         project,
         &configuration,
@@ -213,12 +219,12 @@ fn add_flask_data(project: &mut Project, packages: &str) {
 
 /// Declares the paths in the settings for the `database` and for `uploads`, whose names are patterns.
 fn declare_settings(project: &mut Project, configuration: &str, database: &str, uploads: &str) {
-    for value in data::values_of(uploads, configuration) {
+    for value in data::setting_values(uploads, configuration) {
         data::declare_directory(project, &value);
     }
     // The setting is only the default for this variable.
     if !project.variables.contains_key("DATABASE_URL") {
-        for value in data::values_of(database, configuration) {
+        for value in data::setting_values(database, configuration) {
             data::declare_database(project, &value);
         }
     }
@@ -230,10 +236,10 @@ fn add_django(project: &mut Project, site: Option<&str>) {
         .iter()
         .flat_map(|it| [(*it).to_owned(), format!("{it}/settings")])
     {
-        let files = entries(&directory)
+        let files = visible_names(&directory)
             .into_iter()
             .filter(|it| it.ends_with(".py"));
-        settings.extend(files.map(|it| text(&format!("{directory}/{it}"))));
+        settings.extend(files.map(|it| read_or_empty(&format!("{directory}/{it}"))));
     }
     declare_settings(project, &settings, "NAME|default", "MEDIA_ROOT");
     if regex(r"(?m)^[^#\n]*STATIC_ROOT").is_match(&settings) {
@@ -254,7 +260,7 @@ fn add_django(project: &mut Project, site: Option<&str>) {
         );
     }
     if settings.contains("DATABASES") {
-        project.migrate("python manage.py migrate --noinput");
+        project.add_migration_job("python manage.py migrate --noinput");
     } else if !project.has_migration() {
         project.note("No DATABASES was found in the settings, so no job runs the migrations.");
     }
@@ -264,11 +270,11 @@ fn add_django(project: &mut Project, site: Option<&str>) {
     let production = modules.into_iter().find(|it| is_file(&format!("{it}.py")));
     if let Some(module) = production.filter(|_| !project.secrets.contains(SETTINGS_MODULE)) {
         // The default in `wsgi.py` may be the module for development.
-        project.set(SETTINGS_MODULE, &module.replace('/', "."));
+        project.set_variable(SETTINGS_MODULE, &module.replace('/', "."));
         project.note(&format!(
             "The jobs use {module}.py, which must set SECRET_KEY and ALLOWED_HOSTS."
         ));
-        let own = text(&format!("{module}.py"));
+        let own = read_or_empty(&format!("{module}.py"));
         if regex(r"(?m)^DEBUG\b").is_match(&own) {
             settings = own;
         }
@@ -284,7 +290,9 @@ fn add_django(project: &mut Project, site: Option<&str>) {
         .find_iter(&settings)
         .filter_map(|it| it.as_str().split_once('='));
     if values.any(|(_, value)| !is_set_off(value)) {
-        project.urgent_note("The settings turn DEBUG on, which shows them to visitors: turn it off, and set ALLOWED_HOSTS.");
+        project.add_urgent_note(
+            "The settings turn DEBUG on, which shows them to visitors: turn it off, and set ALLOWED_HOSTS.",
+        );
     }
 }
 
@@ -295,19 +303,19 @@ fn main_module() -> Option<&'static str> {
 
 /// Returns the application that `wsgi.py` creates. Flask's commands prefer it, and it often has other settings.
 fn wsgi_application() -> Option<String> {
-    capture(r"(?m)^(app|application)\s*=", &text("wsgi.py"))
+    first_capture(r"(?m)^(app|application)\s*=", &read_or_empty("wsgi.py"))
 }
 
 /// Returns the package with a `create_app` that needs no arguments.
 fn factory_package() -> Option<String> {
     let factory = regex(r"(?m)^def create_app\(\s*(\)|\w+\s*[:=][^,)]*=|\w+\s*=)");
-    let has_factory = |it: &String| factory.is_match(&text(&format!("{it}/__init__.py")));
-    entries(".").into_iter().find(has_factory)
+    let has_factory = |it: &String| factory.is_match(&read_or_empty(&format!("{it}/__init__.py")));
+    visible_names(".").into_iter().find(has_factory)
 }
 
 /// Returns the likely command of the server.
-fn server(site: Option<String>, packages: &str, manifest: &str) -> Option<String> {
-    let gunicorn = |application: String| Some(format!("gunicorn {THREADS} {application}"));
+fn server_command(site: Option<String>, packages: &str, manifest: &str) -> Option<String> {
+    let gunicorn = |application: String| Some(format!("gunicorn {GUNICORN_THREADS} {application}"));
     if let Some(site) = site.filter(|_| packages.contains("gunicorn") || is_file("manage.py")) {
         return gunicorn(format!("{site}.wsgi"));
     }
@@ -318,16 +326,16 @@ fn server(site: Option<String>, packages: &str, manifest: &str) -> Option<String
         if let Some(package) = factory_package().filter(|_| packages.contains("flask")) {
             return gunicorn(format!("\"{package}:create_app()\""));
         }
-        return capture(
+        return first_capture(
             r"\[(?:project|tool\.poetry)\.scripts\]\s+([\w-]+)",
             manifest,
         );
     };
     let file = format!("{module}.py");
-    let has_app = regex(r"(?m)^app\b").is_match(&text(&file));
+    let has_app = regex(r"(?m)^app\b").is_match(&read_or_empty(&file));
     if packages.contains("uvicorn") || packages.contains("fastapi[") {
         Some(format!("uvicorn {module}:app --host 0.0.0.0 --port $PORT"))
-    } else if !has_app && mentions(&file, "def create_app(") && packages.contains("flask") {
+    } else if !has_app && file_contains(&file, "def create_app(") && packages.contains("flask") {
         gunicorn(format!("\"{module}:create_app()\""))
     } else if packages.contains("gunicorn") || has_app && packages.contains("flask") {
         gunicorn(format!("{module}:app"))
@@ -352,10 +360,11 @@ fn collect_requirements(path: &Path, files: &mut Vec<String>) -> Result<bool, St
         if line.is_empty() || line.starts_with("--hash") {
             continue;
         }
-        is_complete &= match capture(r"^(?:-r|-c|--requirement|--constraint)[\s=]*(\S+)", line) {
-            Some(file) => collect_requirements(&path.with_file_name(file), files)?,
-            None => capture(REMOTE, line).is_some_and(|it| !is_file(&it)),
-        };
+        is_complete &=
+            match first_capture(r"^(?:-r|-c|--requirement|--constraint)[\s=]*(\S+)", line) {
+                Some(file) => collect_requirements(&path.with_file_name(file), files)?,
+                None => first_capture(REMOTE, line).is_some_and(|it| !is_file(&it)),
+            };
     }
     Ok(is_complete)
 }

@@ -2,7 +2,7 @@
 
 use super::deployed::Job;
 use super::project::{Project, Stage};
-use super::python::THREADS;
+use super::python::GUNICORN_THREADS;
 use aurora_model::is_identifier;
 
 const KEPT_WORKDIR: &str = "      # The next line keeps the working directory and the home, except for directories that only the build has.
@@ -29,7 +29,7 @@ pub(super) fn job_file(
     jobs: &[Job],
 ) -> String {
     let mut text = format!("edition = 3\napplication = '{application}'\n\n");
-    let env = variables(application, project);
+    let env = render_variables(application, project);
     if !env.is_empty() {
         text += &format!("env = {{\n{env}}}\n\n");
     }
@@ -37,7 +37,7 @@ pub(super) fn job_file(
     text.extend(role.map(|it| format!("  role='{it}',\n")));
     text += "  files='.',\n";
     // Set NODE_ENV only for tasks, not for the build: with it, package managers omit the development dependencies.
-    let mode = literal(
+    let mode = python_string(
         project
             .node_env
             .as_deref()
@@ -55,16 +55,16 @@ pub(super) fn job_file(
         for (stage, command) in &project.steps {
             let fields = match stage {
                 Stage::Check => ", inputs=[]".to_owned(),
-                Stage::InstallFrom(inputs) => format!(", inputs={}", list(inputs)),
+                Stage::InstallFrom(inputs) => format!(", inputs={}", python_list(inputs)),
                 Stage::Script if !env.is_empty() => ", env=env".to_owned(),
                 Stage::Install | Stage::Script | Stage::Compile => String::new(),
             };
-            text += &format!("    Build({}{fields}),\n", literal(command));
+            text += &format!("    Build({}{fields}),\n", python_string(command));
         }
         text += "  ],\n";
     }
     text += ")\n\n";
-    text += &data(project, jobs);
+    text += &render_data(project, jobs);
     if jobs.iter().any(|job| has_threads(project, job)) {
         text += GUNICORN_HEALTH_CHECK;
     }
@@ -79,7 +79,7 @@ pub(super) fn job_file(
             fields.push(format!("data={data}"));
         }
         // A job without a command is rejected before its build.
-        let command = job.command.as_deref().map(literal);
+        let command = job.command.as_deref().map(python_string);
         fields.extend(command.map(|it| format!("command={it}")));
         let mut fields = fields.join(", ");
         if has_threads(project, job) {
@@ -97,8 +97,16 @@ pub(super) fn job_file(
 
 /// Whether `aurora init` has configured a web service's Gunicorn to use threads.
 fn has_threads(project: &Project, job: &Job) -> bool {
-    let is_in_command = job.command.as_ref().is_some_and(|it| it.contains(THREADS));
-    job.port.is_some() && (is_in_command || project.env.iter().any(|(_, value)| value == THREADS))
+    let is_in_command = job
+        .command
+        .as_ref()
+        .is_some_and(|it| it.contains(GUNICORN_THREADS));
+    job.port.is_some()
+        && (is_in_command
+            || project
+                .env
+                .iter()
+                .any(|(_, value)| value == GUNICORN_THREADS))
 }
 
 /// Returns the prefix of an application's secret names.
@@ -106,10 +114,10 @@ pub(super) fn secret_prefix(application: &str) -> String {
     format!("{application}-")
 }
 
-fn variables(application: &str, project: &Project) -> String {
+fn render_variables(application: &str, project: &Project) -> String {
     let mut text = String::new();
     for (name, value) in &project.env {
-        text += &format!("  '{name}': {},\n", literal(value));
+        text += &format!("  '{name}': {},\n", python_string(value));
     }
     let prefix = secret_prefix(application);
     for name in &project.secrets {
@@ -119,13 +127,13 @@ fn variables(application: &str, project: &Project) -> String {
 }
 
 /// The first job owns the data, because a job that shares a directory waits until its owner has created it.
-fn data(project: &Project, jobs: &[Job]) -> String {
+fn render_data(project: &Project, jobs: &[Job]) -> String {
     if project.data.is_empty() {
         return String::new();
     }
     let mut text = "data = [\n".to_owned();
     for (name, path) in &project.data {
-        text += &format!("  Data('{name}', {}),\n", literal(path));
+        text += &format!("  Data('{name}', {}),\n", python_string(path));
     }
     text += "]\n";
     if let [owner, _, ..] = jobs {
@@ -139,11 +147,11 @@ fn data(project: &Project, jobs: &[Job]) -> String {
 }
 
 /// Formats one line of text as a Python string.
-fn literal(text: &str) -> String {
+fn python_string(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"))
 }
 
-fn list(items: &[String]) -> String {
-    let items = Vec::from_iter(items.iter().map(|it| literal(it)));
+fn python_list(items: &[String]) -> String {
+    let items = Vec::from_iter(items.iter().map(|it| python_string(it)));
     format!("[{}]", items.join(", "))
 }

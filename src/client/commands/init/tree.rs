@@ -11,7 +11,8 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 /// Directories of dependencies, build output and caches.
-const GENERATED: &str = "__pycache__ build cache dist node_modules site-packages target tmp vendor";
+const GENERATED_DIRECTORIES: &str =
+    "__pycache__ build cache dist node_modules site-packages target tmp vendor";
 const ENTRIES_MAX: usize = 20_000;
 
 /// The files of the project.
@@ -26,7 +27,7 @@ pub(super) struct Tree {
 impl Tree {
     pub(super) fn list() -> Self {
         let mut tree = Self {
-            committed: git(&["ls-files", "-z"]),
+            committed: git_paths(&["ls-files", "-z"]),
             ..Self::default()
         };
         let mut directories = 0;
@@ -72,7 +73,7 @@ impl Tree {
 
 fn is_generated(name: &str, path: &str) -> bool {
     let is_virtualenv = Path::new(path).join("pyvenv.cfg").exists();
-    name.starts_with('.') || GENERATED.split(' ').any(|it| it == name) || is_virtualenv
+    name.starts_with('.') || GENERATED_DIRECTORIES.split(' ').any(|it| it == name) || is_virtualenv
 }
 
 /// Neither a pattern nor a comment can hold a line break.
@@ -81,7 +82,7 @@ fn is_one_line(name: &str) -> bool {
 }
 
 /// Returns the paths that a Git command prints with `-z`, or none if it fails.
-pub(super) fn git(arguments: &[&str]) -> BTreeSet<String> {
+pub(super) fn git_paths(arguments: &[&str]) -> BTreeSet<String> {
     crate::files::git_paths(Path::new("."), arguments)
 }
 
@@ -90,7 +91,7 @@ pub(super) fn file_name(path: &str) -> &str {
 }
 
 /// Returns the normalized path, or `None` unless it is below the project's directory.
-pub(super) fn join(base: &str, path: &str) -> Option<String> {
+pub(super) fn join_within_project(base: &str, path: &str) -> Option<String> {
     let mut names = Vec::new();
     for name in base.split('/').chain(path.split('/')) {
         match name {
@@ -103,7 +104,7 @@ pub(super) fn join(base: &str, path: &str) -> Option<String> {
 }
 
 /// Returns the sorted names in a directory that are visible and need no quotes in a command.
-pub(super) fn entries(directory: &str) -> Vec<String> {
+pub(super) fn visible_names(directory: &str) -> Vec<String> {
     let names = visible_entries(directory).into_iter();
     names.filter(|it| is_identifier(it)).collect()
 }
@@ -113,17 +114,17 @@ pub(super) fn regex(pattern: &str) -> Regex {
 }
 
 /// Returns the first group of the first match.
-pub(super) fn capture(pattern: &str, text: &str) -> Option<String> {
+pub(super) fn first_capture(pattern: &str, text: &str) -> Option<String> {
     Some(regex(pattern).captures(text)?[1].to_owned())
 }
 
 /// Returns the text of a file that only gives hints, so that neither its absence nor its encoding is an error.
-pub(super) fn text(file: &str) -> String {
+pub(super) fn read_or_empty(file: &str) -> String {
     config_file::read_lossy(Path::new(file)).unwrap_or_default()
 }
 
-pub(super) fn mentions(file: &str, wanted: &str) -> bool {
-    text(file).contains(wanted)
+pub(super) fn file_contains(file: &str, wanted: &str) -> bool {
+    read_or_empty(file).contains(wanted)
 }
 
 pub(super) fn read(name: &str) -> Result<Option<String>, String> {

@@ -1,7 +1,7 @@
 //! The versions of Node.js and Python that a project requires.
 
 use super::project::{Project, Stage};
-use super::tree::{capture, regex, text};
+use super::tree::{first_capture, read_or_empty, regex};
 
 /// The file in which the version managers asdf and mise pin tool versions.
 pub(super) const TOOL_VERSIONS: &str = ".tool-versions";
@@ -50,7 +50,11 @@ impl Pin {
 
 /// Returns the version in [`TOOL_VERSIONS`] of the tool that a pattern matches, or an empty text.
 pub(super) fn tool_version(tool: &str) -> String {
-    capture(&format!(r"(?m)^{tool}\s+(\S+)"), &text(TOOL_VERSIONS)).unwrap_or_default()
+    first_capture(
+        &format!(r"(?m)^{tool}\s+(\S+)"),
+        &read_or_empty(TOOL_VERSIONS),
+    )
+    .unwrap_or_default()
 }
 
 fn lower_bound(range: &str) -> Option<String> {
@@ -58,7 +62,7 @@ fn lower_bound(range: &str) -> Option<String> {
     let alternatives = rest.split("||");
     // A number within a name, as in pyenv's `py39` or `miniconda3-24.1`, is no version of the language.
     let version = r"(?m)(?:^|[\s<>=~^,])(?:v|python-|node-v?)?(\d+(\.\d+)?)";
-    let versions = alternatives.filter_map(|it| capture(version, it));
+    let versions = alternatives.filter_map(|it| first_capture(version, it));
     versions.min_by_key(|it| Vec::from_iter(it.split('.').flat_map(str::parse::<u32>)))
 }
 

@@ -78,7 +78,7 @@ struct Job {
 
 impl Job {
     /// Formats the file, line and path of a field.
-    fn locate(&self, field: &str) -> String {
+    fn field_location(&self, field: &str) -> String {
         match self.source_map.of(field) {
             Some((file, line)) => format!("{file}:{line}: {}{field}", self.root),
             None => format!("{}{field}", self.root),
@@ -87,7 +87,7 @@ impl Job {
 
     /// Formats a field error on one line.
     fn describe(&self, error: &ValidationError) -> String {
-        format!("{}: {}", self.locate(&error.field), error.message)
+        format!("{}: {}", self.field_location(&error.field), error.message)
     }
 }
 
@@ -370,7 +370,7 @@ impl JobFile {
         warnings.extend(renderer.warnings.iter().map(|it| job.describe(it)));
         let key = self.key_of(job);
         let mut source = source::read(&whole, job.edition);
-        source.notify_location = job.locate(".notify");
+        source.notify_location = job.field_location(".notify");
         short::expand(&mut whole).map_err(invalid)?;
         runtime::normalize_stop_signals(&mut whole).map_err(invalid)?;
         image::expand_shorthand(&mut whole).map_err(invalid)?;

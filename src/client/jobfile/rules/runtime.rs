@@ -122,7 +122,7 @@ pub(super) fn config(
     let directory = |it: &Value| DataDirectory::new(name(it), text(&it["path"]), text(&it["of"]));
     let data = items(&job["data"]).map(directory);
     config.data = data.collect();
-    config.disposable = paths(&job["disposable"]);
+    config.disposable = normalized_paths(&job["disposable"]);
     for (at, given) in items(&job["expose"]).enumerate() {
         let port = exposed_port(given, aliases);
         config
@@ -191,12 +191,12 @@ fn convert_build(job: &Value, config: &mut RuntimeConfig) -> Result<(), Validati
 fn build(given: &Value) -> Build {
     Build {
         command: text(&given["command"]).unwrap_or_default(),
-        outputs: paths(&given["output"]),
+        outputs: normalized_paths(&given["output"]),
         ..Build::default()
     }
 }
 
-fn paths(list: &Value) -> Vec<String> {
+fn normalized_paths(list: &Value) -> Vec<String> {
     let normalize = |path: &str| {
         path.trim_start_matches("./")
             .trim_end_matches('/')

@@ -59,7 +59,7 @@ pub(crate) fn await_round(
             }
             let mut tasks = session.all_tasks(key)?;
             tasks.retain(|it| !earlier.contains(id_of(it)));
-            if let Some(task) = failed(&tasks) {
+            if let Some(task) = find_failed_task(&tasks) {
                 let failure = Failure::of_task(session, key, task);
                 failures.insert(key.clone(), failure.into_error(key, "").message);
             } else if tasks.iter().any(is_active) {
@@ -90,7 +90,7 @@ pub(crate) fn await_round(
 }
 
 /// Returns a task that has failed, or whose instance has ended without success.
-fn failed(tasks: &[ScheduledTask]) -> Option<&ScheduledTask> {
+fn find_failed_task(tasks: &[ScheduledTask]) -> Option<&ScheduledTask> {
     let is_unsuccessful =
         |it: &&ScheduledTask| !is_active(it) && it.status != Some(ScheduleStatus::Finished);
     let attempt = tasks

@@ -108,7 +108,7 @@ impl Failure {
             );
         }
         let remedy = advice::for_task(task, kind, &self.cause, &output);
-        let remedy = remedy.map(|it| prefer_secret(session, key, it, &output, &given));
+        let remedy = remedy.map(|it| prefer_secret_remedy(session, key, it, &output, &given));
         self.output = output;
         self.output.extend(remedy.map(|it| format!("\n{it}")));
         self
@@ -201,7 +201,7 @@ impl Failure {
 }
 
 /// Returns `remedy`, unless it suggests a variable and `output` names a secret that is not among the `given` variables.
-pub(super) fn prefer_secret(
+pub(super) fn prefer_secret_remedy(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     remedy: &str,

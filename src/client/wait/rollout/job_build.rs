@@ -38,7 +38,7 @@ fn remedy(
     let general = super::advice::for_build(config, &output)?;
     let variables = wire_runtime(config)?.builds().flat_map(|it| it.env.keys());
     let given = Vec::from_iter(variables.map(String::as_str));
-    Some(failure::prefer_secret(
+    Some(failure::prefer_secret_remedy(
         session, key, general, &output, &given,
     ))
 }

@@ -34,7 +34,7 @@ pub(crate) fn check(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<
             Some(K::Unready | K::Pending) if status.is_failing => "",
             _ => continue,
         };
-        let text = describe(session, key, problem, hint)?;
+        let text = describe_problem(session, key, problem, hint)?;
         session
             .ctx
             .warn_block(&format!("{}: {text}", key.job.name()));
@@ -61,7 +61,7 @@ fn is_external(problem: &JobProblem) -> bool {
 }
 
 /// Returns the message of a problem, with the output of its task.
-fn describe(
+fn describe_problem(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     problem: &JobProblem,
@@ -136,7 +136,7 @@ pub(crate) fn require_working(
     else {
         return Ok(());
     };
-    let text = describe(session, key, problem, "")?;
+    let text = describe_problem(session, key, problem, "")?;
     Err(CommandError::failure(format!("{key}: {text}\n{STATE}")))
 }
 
@@ -154,7 +154,7 @@ pub(crate) fn require_successful_requests(
     };
     Err(CommandError::failure(format!(
         "{key}: {}\nIt was deployed, and is not rolled back. \"aurora doctor\" shows the remedy.",
-        describe(session, key, problem, "")?
+        describe_problem(session, key, problem, "")?
     )))
 }
 
@@ -165,7 +165,7 @@ pub(crate) fn check_domain(session: &mut Session<'_, '_>, key: &ClusterJob) -> O
         .iter()
         .find(|it| it.kind == Some(JobProblemKind::Domain))
     {
-        let text = describe(session, key, problem, "")?;
+        let text = describe_problem(session, key, problem, "")?;
         session.ctx.warn(&format!(
             "{}: {text}. \"aurora doctor\" shows the remedy.",
             key.job.name()

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Returns the IDs of the ended tasks, except tasks whose replacement is still starting: the scheduler may have skipped
 /// a host before the first poll, which must still be reported.
-fn earlier_ids(tasks: &[ScheduledTask]) -> BTreeSet<String> {
+fn ended_task_ids(tasks: &[ScheduledTask]) -> BTreeSet<String> {
     let mut ids = ended_ids(tasks);
     for task in tasks {
         let is_starting = is_active(task) && task.status != Some(ScheduleStatus::Running);
@@ -73,7 +73,7 @@ impl<'k> Watch<'k> {
     /// Returns all tasks of the job, and warns about hosts that were skipped since the first call.
     pub(super) fn poll(&mut self, session: &mut Session<'_, '_>) -> Outcome<Vec<ScheduledTask>> {
         let tasks = session.all_tasks(self.key)?;
-        let reported = self.reported.get_or_insert_with(|| earlier_ids(&tasks));
+        let reported = self.reported.get_or_insert_with(|| ended_task_ids(&tasks));
         for task in tasks.iter().filter(|task| was_skipped(task)) {
             let message = message_of(task).unwrap_or_default();
             if reported.insert(id_of(task).to_owned()) && self.skipped_hosts.insert(message.into())

@@ -63,7 +63,7 @@ pub(crate) fn prepare(options: &RestoreOptions, ctx: &mut Context<'_>) -> Result
     };
     let deploys = needs::unfinished_deploys(&backup.tables);
     deploys.warn(ctx);
-    needs::review(&backup.tables, &manifest, options, ctx)?;
+    needs::review_prerequisites(&backup.tables, &manifest, options, ctx)?;
     let ports = needs::review_ports(&backup.tables, options, ctx)?;
     if !has_state {
         files::install(&manifest, options.is_rehearsal, ctx)?;

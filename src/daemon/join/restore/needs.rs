@@ -80,7 +80,7 @@ pub(super) fn unfinished_deploys(tables: &Tables) -> UnfinishedDeploys {
 }
 
 /// Returns the ports that the jobs need. If other programs use some of the ports, the operator can stop those programs
-/// first. That includes programs from the packages that were installed during [`review`].
+/// first. That includes programs from the packages that were installed during [`review_prerequisites`].
 pub(super) fn review_ports(
     tables: &Tables,
     options: &RestoreOptions,
@@ -107,7 +107,7 @@ pub(super) fn review_ports(
 }
 
 /// If this host lacks users or packages, the operator gets the chance to add them first.
-pub(super) fn review(
+pub(super) fn review_prerequisites(
     tables: &Tables,
     manifest: &Manifest,
     options: &RestoreOptions,

@@ -68,7 +68,7 @@ pub(super) fn enter(
     }
     let has_fixed_path = layout.is_clean() && (executor.is_some() || order.has_own_root());
     if has_fixed_path {
-        return Ok(layout.in_task(&sandbox).to_owned());
+        return Ok(layout.path_seen_by_task(&sandbox).to_owned());
     }
     Ok(sandbox)
 }
@@ -100,7 +100,7 @@ fn enter_sandbox_only(directory: &Path, sandbox: &Path, layout: SandboxLayout) -
     mount(tmpfs, directory, tmpfs, MsFlags::empty(), Some("mode=755"))?;
     umask(Mode::from_bits_truncate(0o022));
     let alias = if layout.is_clean() {
-        layout.in_task(sandbox)
+        layout.path_seen_by_task(sandbox)
     } else {
         Path::new(SANDBOX_ALIAS)
     };

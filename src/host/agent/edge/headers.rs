@@ -60,18 +60,21 @@ const FORBIDDEN_CHARACTERS: &str = "!#$%&'*+^`|~";
 
 /// Returns the lines of Caddy's `reverse_proxy` block that remove the unsafe headers.
 pub(super) fn removal_directives() -> String {
-    let mut names = Vec::from_iter(FORBIDDEN_HEADERS.into_iter().flat_map(spellings));
+    let mut names = Vec::from_iter(FORBIDDEN_HEADERS.into_iter().flat_map(header_name_variants));
     for own in EDGE_HEADERS {
-        names.extend(spellings(own).into_iter().filter(|it| it != own));
+        names.extend(header_name_variants(own).into_iter().filter(|it| it != own));
     }
     names.extend(FORBIDDEN_CHARACTERS.chars().map(|it| format!("*{it}*")));
     String::from_iter(names.iter().map(|it| format!("header_up \"-{it}\"\n")))
 }
 
-fn spellings(name: &str) -> Vec<String> {
+fn header_name_variants(name: &str) -> Vec<String> {
     let Some((first, rest)) = name.split_once('-') else {
         return vec![name.to_owned()];
     };
     let join = |rest: String| SEPARATORS.map(|it| format!("{first}{it}{rest}"));
-    spellings(rest).into_iter().flat_map(join).collect()
+    header_name_variants(rest)
+        .into_iter()
+        .flat_map(join)
+        .collect()
 }

@@ -4,7 +4,7 @@
 
 use aurora_base::clock::{self, Instant};
 use aurora_executor::os::listening_sockets;
-use aurora_forwarder::{hold, is_listening, listen};
+use aurora_forwarder::{is_listening, listen, reserve_address};
 use aurora_model::{JobKey, Ports, TaskId};
 use aurora_protocol::routes::{BlockedPort, Route};
 use nix::errno::Errno;
@@ -22,7 +22,7 @@ const DEFAULT_RANGE: RangeInclusive<u16> = 31_000..=32_000;
 
 type Sockets = Vec<(SocketAddr, TcpListener)>;
 
-/// The function that opens a socket: [`listen`] or [`hold`].
+/// The function that opens a socket: [`listen`] or [`reserve_address`].
 type OpenSocket = fn(SocketAddr, &[&TcpListener]) -> io::Result<TcpListener>;
 
 /// The listeners or placeholders of each port.
@@ -188,7 +188,7 @@ impl Listeners {
             self.sockets.insert(port, sockets);
             return;
         }
-        match bind(port, is_public, &sockets, hold) {
+        match bind(port, is_public, &sockets, reserve_address) {
             Ok(held) => drop(self.sockets.insert(port, held)),
             Err(_) if sockets.is_empty() && is_marked(port) => {
                 self.foreign.insert(port, Holder::Agent);
@@ -407,7 +407,7 @@ mod tests {
             .unwrap();
         let port = address.port();
         let mut listeners = Listeners::default();
-        let leftover = hold(address, &[]).unwrap();
+        let leftover = reserve_address(address, &[]).unwrap();
         keep(&mut listeners, port, false);
         assert!(!listeners.is_settled(port) && listeners.reserved().is_empty());
         drop(leftover);

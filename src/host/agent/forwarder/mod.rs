@@ -160,7 +160,12 @@ impl Supervisor {
             }
             // Poll these first: if `routed` won while one of them was ready too, that notification would be lost.
             let is_stale = async {
-                let exit = next_exit(&mut self.processes, &self.directory, routing, &self.tasks);
+                let exit = await_forwarder_exit(
+                    &mut self.processes,
+                    &self.directory,
+                    routing,
+                    &self.tasks,
+                );
                 resolved
                     .or(local)
                     .or(exit)
@@ -467,7 +472,7 @@ impl Supervisor {
 }
 
 /// Handles the forwarders' messages until one of them exits.
-async fn next_exit(
+async fn await_forwarder_exit(
     processes: &mut BTreeMap<String, Process>,
     directory: &Path,
     routing: &Routing,

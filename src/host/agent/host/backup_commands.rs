@@ -118,7 +118,7 @@ impl TaskHost {
         order: &Order,
         mut stream: &Async<UnixStream>,
     ) -> io::Result<()> {
-        let command = backup::command_of(order);
+        let command = backup::dump_or_restore_command(order);
         let command = command.ok_or_else(|| io::Error::other("The Backup has no such command."))?;
         let owner = self.wait_for_owner(order).await?;
         let (host, task) = (self.clone(), TaskId::new(&owner.task));

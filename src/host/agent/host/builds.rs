@@ -54,7 +54,7 @@ pub(crate) fn log_directories(
     if order.runtime.build.is_some() {
         steps.push((order.build_key.clone(), task.path().join(WAITED).exists()));
     }
-    let root = build_store::root_of(task);
+    let root = build_store::store_path_for_task(task);
     let mut all = Vec::new();
     for (number, (key, is_own)) in (1..).zip(steps) {
         let name = match number {

@@ -138,13 +138,16 @@ async fn provide_build(builder: &Builder<'_>) -> Option<Prepared> {
 
 /// Returns the task's outcome if it does not get its data directories.
 async fn provide_data(builder: &Builder<'_>) -> Option<Prepared> {
-    if let Err(end) = Box::pin(release::seed(builder)).await {
+    if let Err(end) = Box::pin(release::stage_initial_data(builder)).await {
         return Some(end.0);
     }
     if let Some(end) = data_access::prepare(builder.task, builder.order).await {
         return Some(end);
     }
-    Box::pin(release::enter(builder)).await.err().map(|it| it.0)
+    Box::pin(release::prepare_kept_workdir(builder))
+        .await
+        .err()
+        .map(|it| it.0)
 }
 
 fn finish_probe(task: &LocalTask, order: &Order) -> Prepared {

@@ -19,14 +19,14 @@ impl TaskHost {
         self.shared
             .skips_isolation
             .store(skips_isolation, Ordering::Relaxed);
-        let text = limits(&support.current()).join("\n");
+        let text = host_limitations(&support.current()).join("\n");
         if let Err(error) = std::fs::write(directory.join(QUICKSTART_LIMITS), text) {
             log::warn!("cannot write to {}: {error}", directory.display());
         }
     }
 }
 
-fn limits(support: &Support) -> Vec<&'static str> {
+fn host_limitations(support: &Support) -> Vec<&'static str> {
     let lacks = |it: Capability| support.obstacles.contains_key(&(it as u32));
     let mut all = Vec::new();
     if lacks(Capability::Isolation) {

@@ -13,14 +13,14 @@ use aurora_protocol::order::Order;
 use std::fs::{self, File};
 use std::io;
 
-fn failed(error: io::Error) -> Unbuilt {
+fn unpack_failure(error: io::Error) -> Unbuilt {
     Unbuilt(Prepared::Failed(format!(
         "Cannot unpack the job's files: {error}"
     )))
 }
 
 /// Divides uploads into layers. With one layer for each bundle, editing one bundle leaves the other layers unchanged.
-fn layers_of<'a>(order: &Order, uploads: &'a [Bundle]) -> Vec<&'a [Bundle]> {
+fn group_into_layers<'a>(order: &Order, uploads: &'a [Bundle]) -> Vec<&'a [Bundle]> {
     if !order.runtime.has_clean_workdir {
         return vec![uploads];
     }
@@ -30,7 +30,7 @@ fn layers_of<'a>(order: &Order, uploads: &'a [Bundle]) -> Vec<&'a [Bundle]> {
 
 /// Returns the keys of the layers that [`Builder::unpack`] makes of uploads.
 pub(super) fn upload_keys(order: &Order, uploads: &[Bundle]) -> Vec<String> {
-    let layers = layers_of(order, uploads).into_iter();
+    let layers = group_into_layers(order, uploads).into_iter();
     layers.map(|it| order::upload_key(order, it)).collect()
 }
 
@@ -60,7 +60,7 @@ impl Builder<'_> {
         let directory = self.task.directory.clone();
         let order = self.order.clone();
         let assembling = self.on_disk(move |store| store.assemble(&directory, &order, &layers));
-        assembling.await.map_err(failed)
+        assembling.await.map_err(unpack_failure)
     }
 
     /// Provides the uploads below the build step with this number, and adds them to `usage`. Returns their layers, from
@@ -71,13 +71,13 @@ impl Builder<'_> {
         step: usize,
         usage: &mut Usage,
     ) -> Result<Vec<String>, Unbuilt> {
-        let layers = layers_of(self.order, uploads);
+        let layers = group_into_layers(self.order, uploads);
         let keys = upload_keys(self.order, uploads);
         for (layer, key) in keys.iter().enumerate() {
             let purpose = Purpose::Upload { step, layer };
             usage.scratch.push((key.clone(), purpose.to_string()));
         }
-        self.save_usage(usage).map_err(failed)?;
+        self.save_usage(usage).map_err(unpack_failure)?;
         for (key, bundles) in keys.iter().zip(layers) {
             let _claim = self.claim(key).await?;
             if !self.store().is_complete(key) {
@@ -88,7 +88,7 @@ impl Builder<'_> {
     }
 
     async fn create_layer(&self, key: &str, bundles: &[Bundle]) -> Result<(), Unbuilt> {
-        let directory = self.store().create_private(key).map_err(failed)?;
+        let directory = self.store().create_private(key).map_err(unpack_failure)?;
         // The name is random, because the thread of a killed task may still be unpacking the same uploads.
         let staging = directory.join(Rng::from_os().uuid());
         let mut order = self.order.clone();
@@ -103,6 +103,6 @@ impl Builder<'_> {
             fs::rename(staging, directory.join(TREE))?;
             File::create(directory.join(BUILT)).map(drop)
         });
-        installing.await.map_err(failed)
+        installing.await.map_err(unpack_failure)
     }
 }

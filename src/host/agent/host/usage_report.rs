@@ -45,7 +45,7 @@ impl TaskHost {
 
 fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
     let usage = &shared.usage;
-    super::inspection::search_due(shared);
+    super::inspection::search_due_tasks(shared);
     // This report covers all changes so far.
     usage.changes.clear();
     let meters = shared.limiter.meters().into_iter().take(TASKS_PER_REPORT);

@@ -21,16 +21,16 @@ const IDLE_FACTOR: u32 = 3;
 ///
 /// `root` cannot be read.
 pub(crate) fn usage(root: &Path) -> io::Result<u64> {
-    Ok(measure(root)?.0)
+    Ok(usage_and_last_modified(root)?.0)
 }
 
 /// Like [`usage`], and also returns when a file was last modified.
-pub(crate) fn measure(root: &Path) -> io::Result<(u64, Option<i64>)> {
-    let (bytes, usage) = walk(root)?;
+pub(crate) fn usage_and_last_modified(root: &Path) -> io::Result<(u64, Option<i64>)> {
+    let (bytes, usage) = measure_disk_usage(root)?;
     Ok((bytes, usage.changed_ms()))
 }
 
-fn walk(root: &Path) -> io::Result<(u64, DiskUsage)> {
+fn measure_disk_usage(root: &Path) -> io::Result<(u64, DiskUsage)> {
     let mut usage = DiskUsage::start(root)?;
     loop {
         let began = clock::now();
@@ -70,7 +70,7 @@ impl Footprint {
     pub(super) fn of(sandbox: &Path) -> io::Result<Self> {
         let mut entries = 0;
         let mut usage = |root: &Path| {
-            let (bytes, usage) = walk(root)?;
+            let (bytes, usage) = measure_disk_usage(root)?;
             entries += usage.entry_count();
             Ok(bytes)
         };

@@ -17,7 +17,7 @@ mod oom_kills;
 pub(crate) use commands::{CommandCgroup, CommandKind};
 pub use config::LimitConfig;
 pub use disk::disk_space;
-pub(crate) use disk::{measure, usage as disk_usage};
+pub(crate) use disk::{usage as disk_usage, usage_and_last_modified};
 pub(crate) use limiter::Limiter;
 pub(crate) use memory::page_bytes;
 pub(crate) use meter::{TaskMeter, uptime};

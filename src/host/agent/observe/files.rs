@@ -66,7 +66,11 @@ impl MergedSandbox {
 
     fn in_sandbox(&self, path: &str) -> String {
         // HOME is left out, because it has the shell history and the credentials of tools.
-        self.layout.base_of(path).join(path).display().to_string()
+        self.layout
+            .base_directory_of(path)
+            .join(path)
+            .display()
+            .to_string()
     }
 
     /// Returns the trees that contain `path`, down to the first tree that hides the path in lower trees.

@@ -18,7 +18,7 @@ const STRICT_SHELL: &str = r#"command -v bash >/dev/null && exec bash -eo pipefa
 case "$1" in *[!\|]\|[!\|]*) set -o pipefail; esac; eval "$1""#;
 
 /// Returns the dump or restore command of a backup job's task.
-pub fn command_of(order: &Order) -> Option<String> {
+pub fn dump_or_restore_command(order: &Order) -> Option<String> {
     let backup = order.runtime.backup.as_ref()?;
     let (_, name) = order.runtime.backed_up()?;
     let (function, given) = if order.runtime.kind().is_restore() {

@@ -1,13 +1,13 @@
 //! Saves the files of a directory that may be in use.
 //!
-//! SQLite databases are copied first, and the snapshot has those copies in [`DATABASES`] instead of the originals.
-//! Restic then reads the other files at least twice. A pass is consistent if none of the files that were there from the
-//! start has changed since the pass before, and none that a database may refer to is gone.
+//! SQLite databases are copied first, and the snapshot has those copies in [`DATABASES_DIRECTORY`] instead of the
+//! originals. Restic then reads the other files at least twice. A pass is consistent if none of the files that were
+//! there from the start has changed since the pass before, and none that a database may refer to is gone.
 
 use super::copies::PREVIOUS_TREE;
 use super::sqlite::Copier;
 use super::survey::Survey;
-use super::{DATABASES, SCRATCH, Subject, say, sqlite};
+use super::{DATABASES_DIRECTORY, SCRATCH_DIRECTORY, Subject, say, sqlite};
 use crate::confined::remove_tree;
 use crate::disk_margin;
 use aurora_model::BackupFault;
@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 /// Maximum number of backup passes after the first.
-const RETRIES: u32 = 4;
-const EXCLUSIONS: &str = "exclusions";
+const EXTRA_PASSES_MAX: u32 = 4;
+const EXCLUSIONS_FILE: &str = "exclusions";
 /// Disk space for restic's cache and for the files that it is uploading.
 const RESTIC_BYTES: u64 = 256 << 20;
 
@@ -41,7 +41,7 @@ struct InitialState {
 }
 
 /// Returns the line of an exclusion file that matches exactly `path`, if there is one.
-fn pattern(path: &Path) -> Option<String> {
+fn exclusion_pattern(path: &Path) -> Option<String> {
     let text = path
         .to_str()
         .filter(|it| it.trim_end() == *it && !it.contains(char::is_control))?;
@@ -86,22 +86,22 @@ impl<'a> Passes<'a> {
 
     pub(super) fn run(mut self) -> Result<Saved, Error> {
         // Restic stores a relative path at the top of the snapshot.
-        env::set_current_dir(SCRATCH)?;
+        env::set_current_dir(SCRATCH_DIRECTORY)?;
         let saved = self.repeat_until_good();
         // Free the space now, because the files of an ended task are retained for a while.
-        remove_tree(Path::new(DATABASES)).unwrap_or_default();
+        remove_tree(Path::new(DATABASES_DIRECTORY)).unwrap_or_default();
         saved
     }
 
     fn repeat_until_good(&mut self) -> Result<Saved, Error> {
         let allows_changes = self.subject.backup.allows_changes;
         let mut start = self.copy_databases()?;
-        let mut previous = self.pass(&start, &[])?;
+        let mut previous = self.run_backup_pass(&start, &[])?;
         let mut superseded = Vec::new();
         let mut is_good = false;
         // Writes through a memory map need not change a file's times, so `--force` makes restic read the content again.
         let rereads = format!("--force={}", !allows_changes);
-        for retry in 0..RETRIES {
+        for retry in 0..EXTRA_PASSES_MAX {
             // A file that changed before the first pass read it is the same in both passes, but may be inconsistent
             // with the database copies.
             let is_stale = start.has_copies && !allows_changes && start.survey.is_outdated();
@@ -114,12 +114,15 @@ impl<'a> Passes<'a> {
                 );
             }
             let tag = format!("--tag={PREVIOUS_TREE}={}", previous.tree);
-            let next = self.pass(&start, &[&tag, &rereads])?;
+            let next = self.run_backup_pass(&start, &[&tag, &rereads])?;
             let mut changed = None;
             if next.tree != previous.tree {
                 let files = &start.survey.files;
-                changed =
-                    self.find_change(earlier.as_ref().unwrap_or(files), files, [&previous, &next])?;
+                changed = self.find_changed_file(
+                    earlier.as_ref().unwrap_or(files),
+                    files,
+                    [&previous, &next],
+                )?;
                 if changed.is_none() {
                     self.restic.confirm(&next, self.options)?;
                 }
@@ -152,7 +155,7 @@ impl<'a> Passes<'a> {
 
     /// Returns a file that makes the second of two passes inconsistent. `earlier` and `files` list the files that
     /// existed before the first and the second pass.
-    fn find_change(
+    fn find_changed_file(
         &self,
         earlier: &BTreeSet<PathBuf>,
         files: &BTreeSet<PathBuf>,
@@ -172,7 +175,7 @@ impl<'a> Passes<'a> {
 
     /// Replaces the copies of the databases, and the list of the files that restic leaves out.
     fn copy_databases(&mut self) -> Result<InitialState, Error> {
-        remove_tree(Path::new(DATABASES))?;
+        remove_tree(Path::new(DATABASES_DIRECTORY))?;
         let root = Path::new(&self.subject.path);
         let mut survey = Survey::of(root);
         let mut copied_bytes = 0;
@@ -199,17 +202,17 @@ impl<'a> Passes<'a> {
                 }
             }
         }
-        fs::write(EXCLUSIONS, exclusions)?;
+        fs::write(EXCLUSIONS_FILE, exclusions)?;
         Ok(InitialState { survey, has_copies })
     }
 
     /// Returns the pattern that excludes the original. `total_bytes` counts the size of all copies.
     fn copy_database(&self, database: &Path, total_bytes: &mut u64) -> io::Result<String> {
-        let pattern =
-            pattern(database).ok_or_else(|| io::Error::other("restic cannot match its name"))?;
+        let pattern = exclusion_pattern(database)
+            .ok_or_else(|| io::Error::other("restic cannot match its name"))?;
         let log = sqlite::with_suffix(database, "-wal").metadata();
         let bytes = database.metadata()?.len() + log.map_or(0, |it| it.len());
-        let disk = statvfs(SCRATCH)?;
+        let disk = statvfs(SCRATCH_DIRECTORY)?;
         let size = disk.f_blocks * disk.f_frsize;
         // The host stops tasks that fill its disk, or that exceed their limit.
         if disk.f_bavail * disk.f_frsize < bytes + disk_margin(size) + RESTIC_BYTES.min(size / 20) {
@@ -226,17 +229,21 @@ impl<'a> Passes<'a> {
                 "a copy would take more than half of the Backup's `disk`",
             ));
         }
-        let copy = Path::new(DATABASES).join(self.relative(database));
-        Copier::new(Path::new(SCRATCH)).copy(database, &copy)?;
+        let copy = Path::new(DATABASES_DIRECTORY).join(self.relative(database));
+        Copier::new(Path::new(SCRATCH_DIRECTORY)).copy(database, &copy)?;
         *total_bytes += bytes;
         Ok(pattern)
     }
 
-    fn pass(&mut self, start: &InitialState, options: &[&str]) -> Result<Snapshot, Error> {
+    fn run_backup_pass(
+        &mut self,
+        start: &InitialState,
+        options: &[&str],
+    ) -> Result<Snapshot, Error> {
         let size = format!("--tag={SIZE_TAG}={}", start.survey.bytes);
         let mut arguments = vec!["backup", "--quiet", &self.subject.path];
-        arguments.extend(start.has_copies.then_some(DATABASES));
-        arguments.extend(["--exclude-file", EXCLUSIONS]);
+        arguments.extend(start.has_copies.then_some(DATABASES_DIRECTORY));
+        arguments.extend(["--exclude-file", EXCLUSIONS_FILE]);
         let arguments = [&arguments, self.options, options, &[size.as_str()]].concat();
         self.restic.run(&arguments, &mut io::sink())?;
         let mut own = self.subject.own_snapshots(self.restic)?;

@@ -12,7 +12,7 @@ mod save;
 mod sqlite;
 mod survey;
 
-pub use command::{command_of, words};
+pub use command::{dump_or_restore_command, words};
 pub use restore::has_room;
 pub(crate) use survey::has_sqlite_header;
 
@@ -40,9 +40,9 @@ pub const SOCKET: &str = "command";
 const DUMP: &str = "/dump";
 /// The directory at the top of a snapshot that has the copies of SQLite databases, each at its relative path. An older
 /// release cannot write there, so its restore fails instead of omitting them.
-const DATABASES: &str = "aurora-sqlite";
+const DATABASES_DIRECTORY: &str = "aurora-sqlite";
 /// The task's own directory for temporary files.
-const SCRATCH: &str = "/tmp";
+const SCRATCH_DIRECTORY: &str = "/tmp";
 
 /// Restic removes a lock with its own host name if it cannot see the process, which is true of every other task. Only
 /// the tasks that the scheduler runs in turn therefore share a name.
@@ -102,7 +102,7 @@ impl Subject {
         }
         Ok(Restic::new(
             repository,
-            Path::new(SCRATCH),
+            Path::new(SCRATCH_DIRECTORY),
             Path::new("/dev/shm"),
         )?)
     }
@@ -115,7 +115,7 @@ impl Subject {
         Ok(writeln!(io::stdout(), "{}", serde_json::json!(own))?)
     }
 
-    fn measure(&self, ids: &[&str]) -> Result<(), Error> {
+    fn report_snapshot_sizes(&self, ids: &[&str]) -> Result<(), Error> {
         let restic = self.restic()?;
         let sizes: Result<Vec<_>, _> = ids.iter().map(|it| restic.size(it)).collect();
         Ok(writeln!(io::stdout(), "{}", serde_json::json!(sizes?))?)
@@ -140,7 +140,7 @@ pub(super) fn main(arguments: &[String]) -> ExitCode {
             ..subject
         }
         .list(),
-        ["sizes", ref ids @ ..] => subject.measure(ids),
+        ["sizes", ref ids @ ..] => subject.report_snapshot_sizes(ids),
         // Write no result file, so that the agent deletes the staged directories.
         ["discard"] => return ExitCode::SUCCESS,
         ["files", id] => subject.restore_files(id),

@@ -1,7 +1,7 @@
 //! Fills the new directory of a restore.
 
 use super::survey::Survey;
-use super::{DATABASES, DUMP, Subject, command, repair, say};
+use super::{DATABASES_DIRECTORY, DUMP, Subject, command, repair, say};
 use crate::confined::remove_tree;
 use crate::root::named;
 use aurora_restic::{Error, Restic};
@@ -29,7 +29,7 @@ pub fn has_room(path: &Path) -> io::Result<bool> {
 }
 
 /// Ends this program and restic once the disk is too full. The agent then stops a server that loads a dump.
-fn guard_disk(path: PathBuf) -> io::Result<()> {
+fn exit_when_disk_fills(path: PathBuf) -> io::Result<()> {
     let guard = move || {
         while has_room(&path).unwrap_or(true) {
             thread::sleep(SPACE_POLL_INTERVAL);
@@ -45,7 +45,7 @@ fn guard_disk(path: PathBuf) -> io::Result<()> {
 
 impl Subject {
     pub(super) fn restore_files(&self, id: &str) -> Result<(), Error> {
-        guard_disk(self.path.clone().into())?;
+        exit_when_disk_fills(self.path.clone().into())?;
         let restic = self.restic()?;
         let restored = restic.restore(id, &self.path, "/")?;
         self.restore_databases(&restic, id)?;
@@ -68,9 +68,9 @@ impl Subject {
     /// Puts the copies of SQLite databases where their originals were.
     fn restore_databases(&self, restic: &Restic, id: &str) -> Result<(), Error> {
         // Stage on the same file system, so that the databases do not take up space twice.
-        let staging = format!("{}/.{DATABASES}-{id}", self.path);
-        restic.restore(id, &format!("/{DATABASES}"), &staging)?;
-        let top = Path::new(&staging).join(DATABASES);
+        let staging = format!("{}/.{DATABASES_DIRECTORY}-{id}", self.path);
+        restic.restore(id, &format!("/{DATABASES_DIRECTORY}"), &staging)?;
+        let top = Path::new(&staging).join(DATABASES_DIRECTORY);
         for copy in Survey::of(&top).files {
             let relative = copy.strip_prefix(&top).map_err(io::Error::other)?;
             let path = Path::new(&self.path).join(relative);
@@ -81,7 +81,7 @@ impl Subject {
     }
 
     pub(super) fn restore_dump(&self, id: &str) -> Result<(), Error> {
-        guard_disk(self.path.clone().into())?;
+        exit_when_disk_fills(self.path.clone().into())?;
         let restic = self.restic()?;
         command::feed(|input| restic.dump(id, DUMP, input))
     }

@@ -50,7 +50,7 @@ pub(super) fn with_suffix(database: &Path, ending: &str) -> PathBuf {
     path.into()
 }
 
-fn range(kind: i32, (start, length): (i64, i64)) -> flock {
+fn byte_range_lock(kind: i32, (start, length): (i64, i64)) -> flock {
     flock {
         l_type: kind as _,
         l_whence: 0,
@@ -63,7 +63,7 @@ fn range(kind: i32, (start, length): (i64, i64)) -> flock {
 /// Tries to lock a byte range. Returns whether another process holds a conflicting lock. The lock lasts until `file` is
 /// closed.
 fn has_lock_conflict(file: &File, kind: i32, bytes: (i64, i64)) -> io::Result<bool> {
-    match fcntl(file, FcntlArg::F_OFD_SETLK(&range(kind, bytes))) {
+    match fcntl(file, FcntlArg::F_OFD_SETLK(&byte_range_lock(kind, bytes))) {
         Ok(_) => Ok(false),
         Err(Errno::EAGAIN | Errno::EACCES) => Ok(true),
         Err(error) => Err(error.into()),
@@ -99,7 +99,7 @@ fn has_hot_journal(file: &File, path: &Path) -> io::Result<bool> {
     {
         return Ok(false);
     }
-    let mut writer = range(F_RDLCK, RESERVED_LOCK);
+    let mut writer = byte_range_lock(F_RDLCK, RESERVED_LOCK);
     fcntl(file, FcntlArg::F_OFD_GETLK(&mut writer))?;
     Ok(i32::from(writer.l_type) == F_UNLCK)
 }
@@ -128,14 +128,14 @@ impl<'a> Copier<'a> {
     pub(super) fn copy(&self, path: &Path, copy: &Path) -> io::Result<()> {
         let found = path.symlink_metadata()?;
         let partial = self.scratch.join(PARTIAL_COPY);
-        let mut result = self.attempt(path);
+        let mut result = self.try_copy(path);
         for _ in 1..ATTEMPTS {
             if result
                 .as_ref()
                 .is_err_and(|it| it.kind() == ErrorKind::Other)
             {
                 thread::sleep(ATTEMPT_DELAY);
-                result = self.attempt(path);
+                result = self.try_copy(path);
             }
         }
         if result.is_err() {
@@ -152,7 +152,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Makes one attempt to copy the database to [`PARTIAL_COPY`].
-    fn attempt(&self, path: &Path) -> io::Result<()> {
+    fn try_copy(&self, path: &Path) -> io::Result<()> {
         let mut file = open(path)?;
         let log = with_suffix(path, "-wal");
         let mut partial = File::create(self.scratch.join(PARTIAL_COPY))?;

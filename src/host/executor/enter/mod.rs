@@ -220,7 +220,7 @@ impl ExecTarget {
         }
         if status == 0
             && self.order.runtime.kind() == TaskKind::Run
-            && let Err(reason) = data_links::check(&self.order, &self.sandbox)
+            && let Err(reason) = data_links::check_links_intact(&self.order, &self.sandbox)
         {
             report(format_args!("{reason}"));
             return Ok(1);

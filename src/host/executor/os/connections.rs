@@ -28,12 +28,15 @@ pub(crate) fn has_connections(ports: &[u16]) -> bool {
 }
 
 fn query_kernel(port: u16) -> Option<bool> {
-    Some(query_family(libc::AF_INET, port)? || query_family(libc::AF_INET6, port)?)
+    Some(
+        has_connection_in_family(libc::AF_INET, port)?
+            || has_connection_in_family(libc::AF_INET6, port)?,
+    )
 }
 
 /// Requests the sockets in these states, and returns the netlink socket from which to read the response. Port 0 selects
 /// all ports.
-fn request(family: i32, states: &[u8], port: u16) -> Option<File> {
+fn request_socket_dump(family: i32, states: &[u8], port: u16) -> Option<File> {
     let mut request = Vec::from(REQUEST_BYTES.to_ne_bytes());
     request.extend(SOCK_DIAG_BY_FAMILY.to_ne_bytes());
     request.extend(((libc::NLM_F_REQUEST | libc::NLM_F_DUMP) as u16).to_ne_bytes());
@@ -53,8 +56,8 @@ fn request(family: i32, states: &[u8], port: u16) -> Option<File> {
     Some(socket)
 }
 
-fn query_family(family: i32, port: u16) -> Option<bool> {
-    let mut socket = request(family, &OPEN_STATES, port)?;
+fn has_connection_in_family(family: i32, port: u16) -> Option<bool> {
+    let mut socket = request_socket_dump(family, &OPEN_STATES, port)?;
     // Only the first message matters: a socket, or the end of the list with an error number.
     let mut response = [0; HEADER_BYTES + 4];
     socket.read_exact(&mut response).ok()?;
@@ -98,7 +101,7 @@ pub fn listening_sockets() -> impl Iterator<Item = ListeningSocket> {
 }
 
 fn query_listening(family: i32) -> Option<Vec<ListeningSocket>> {
-    let mut socket = request(family, &[LISTEN_STATE], 0)?;
+    let mut socket = request_socket_dump(family, &[LISTEN_STATE], 0)?;
     let mut found = Vec::new();
     let mut batch = vec![0; BATCH_BYTES];
     loop {
@@ -214,7 +217,7 @@ mod tests {
             let all = addresses.into_iter().cycle().take(400);
             let listeners = Vec::from_iter(all.flat_map(TcpListener::bind));
             let Some(from_kernel) = query_listening(family) else {
-                assert_eq!(query_family(family, 1), None);
+                assert_eq!(has_connection_in_family(family, 1), None);
                 return skip("the kernel has no sock_diag for TCP");
             };
             let from_proc = read_listening(path);

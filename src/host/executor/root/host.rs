@@ -22,7 +22,11 @@ pub(super) fn unshare() -> io::Result<()> {
 }
 
 /// Mounts the sandbox at its fixed path, `alias`.
-pub(super) fn enter(sandbox: &Path, alias: &Path, staging: &Path) -> io::Result<()> {
+pub(super) fn mount_sandbox_at_alias(
+    sandbox: &Path,
+    alias: &Path,
+    staging: &Path,
+) -> io::Result<()> {
     if !nix::unistd::Uid::effective().is_root() || create_mount_point(alias).is_err() {
         fs::create_dir_all(staging)?;
         return replace_root(sandbox, alias, staging);

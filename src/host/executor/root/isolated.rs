@@ -64,7 +64,7 @@ impl HostView {
         }
         if layout.is_clean() {
             // Without `clean_workdir`, a job with a build works in /aurora-sandbox. Its data may contain that path.
-            let workdir = layout.workdir(layout.in_task(&sandbox));
+            let workdir = layout.workdir(layout.path_seen_by_task(&sandbox));
             std::os::unix::fs::symlink(workdir, paths::HOST_SANDBOX_ALIAS)?;
         }
         // Only root could access the sensitive kernel files in /proc and /sys, so other users need no masks.

@@ -243,7 +243,7 @@ impl RootSpec {
         }
         if let Some(alias) = self.sandbox_alias().filter(|_| !self.has_own_root()) {
             let staging = task.join(paths::LAYER).join("root");
-            host::enter(&task.join(paths::SANDBOX), alias, &staging)?;
+            host::mount_sandbox_at_alias(&task.join(paths::SANDBOX), alias, &staging)?;
         }
         match &mapping {
             Some(mapping) => mapping.namespace.save()?,
@@ -267,7 +267,7 @@ impl RootSpec {
         let sandbox = task.join(paths::SANDBOX);
         // Without a root of its own, the fixed path is mounted later, along with the volumes.
         if self.layout.is_clean() && self.has_own_root() {
-            return self.layout.workdir(self.layout.in_task(&sandbox));
+            return self.layout.workdir(self.layout.path_seen_by_task(&sandbox));
         }
         self.layout.workdir(sandbox)
     }

@@ -13,7 +13,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The task has its own of these.
-const REPLACED: [&str; 4] = [
+const PRIVATE_DIRECTORIES: [&str; 4] = [
     "/proc",
     "/sys",
     paths::HOST_SANDBOX_ALIAS,
@@ -206,7 +206,7 @@ impl HostView {
             Some(link) => link,
             None => path.ancestors().find_map(|it| it.canonicalize().ok())?,
         };
-        let is_own = REPLACED.iter().any(|it| real.starts_with(it));
+        let is_own = PRIVATE_DIRECTORIES.iter().any(|it| real.starts_with(it));
         let is_general = GENERAL.iter().any(|it| Path::new(it).starts_with(&real));
         (!is_own && !is_general && !self.shows(&real) && !self.is_private(&real)).then_some(real)
     }

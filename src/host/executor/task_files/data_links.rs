@@ -85,7 +85,7 @@ fn target_of(order: &Order, name: &str, link: &DataLink) -> Option<PathBuf> {
 }
 
 /// Fails if the task has replaced a link, so that its writes did not reach the data directory.
-pub(crate) fn check(order: &Order, sandbox: &Path) -> Result<(), String> {
+pub(crate) fn check_links_intact(order: &Order, sandbox: &Path) -> Result<(), String> {
     let identity = |path: &Path| {
         let found = as_user(&order.identity, || fs::metadata(path)).ok()?;
         Some((found.dev(), found.ino()))

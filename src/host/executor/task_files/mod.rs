@@ -57,7 +57,7 @@ fn open_sandbox(directory: &Path) -> io::Result<Root> {
 }
 
 /// Returns the path of an upload, relative to the sandbox.
-fn path_of(order: &Order, bundle: &Bundle) -> PathBuf {
+fn upload_path(order: &Order, bundle: &Bundle) -> PathBuf {
     let directory = SandboxLayout::of(order).directory_of(bundle, "");
     directory.join(&bundle.path)
 }
@@ -89,7 +89,7 @@ fn install_contents(
     let image = ImageWriter { user, users, order };
     for parts in Bundle::uploads(&runtime.files) {
         if let Some(to) = &parts[0].to {
-            image.copy_tree(&sandbox, &path_of(order, &parts[0]), Path::new(to))?;
+            image.copy_tree(&sandbox, &upload_path(order, &parts[0]), Path::new(to))?;
         }
     }
     links
@@ -206,7 +206,7 @@ impl Installer<'_> {
 fn list_templates(sandbox: &Root, order: &Order) -> io::Result<BTreeMap<PathBuf, FileType>> {
     let mut all = BTreeMap::new();
     for parts in Bundle::uploads(&order.runtime.files).filter(|it| it[0].is_rendered) {
-        all.extend(list(sandbox, &path_of(order, &parts[0]))?);
+        all.extend(list(sandbox, &upload_path(order, &parts[0]))?);
     }
     Ok(all)
 }

@@ -674,8 +674,7 @@ fn corruption_of_any_file_is_detected() {
         long_at_its_end(&root.join("7"), false, true, Writer::Version1),
         long_at_its_end(&root.join("8"), true, false, Writer::Version1),
     ];
-    let (mut cases, mut rng) = (Vec::new(), Rng::from_seed(4));
-    let wanted = wanted_cases();
+    let (mut cases, mut rng, wanted) = (Vec::new(), Rng::from_seed(4), wanted_cases());
     for (log, is) in logs.iter().enumerate() {
         let (path, mut files) = (root.join(log.to_string()), BTreeMap::new());
         save(&path, &path, &mut files);

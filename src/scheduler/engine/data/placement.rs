@@ -224,7 +224,7 @@ impl Engine {
     }
 
     /// Returns a group's task and its pin, if it is pinned. A task with data is alone in its group.
-    pub(crate) fn pinned(&self, group: &Group) -> Option<(&Arc<ScheduledTask>, Arc<DataPin>)> {
+    pub(crate) fn pinned_task(&self, group: &Group) -> Option<(&Arc<ScheduledTask>, Arc<DataPin>)> {
         if group.config.runtime.data.is_empty() {
             return None;
         }
@@ -241,7 +241,7 @@ impl Engine {
         now: Now,
         group: &Group,
     ) -> Option<Result<&AgentHost, PendingReason>> {
-        let Some((task, pin)) = self.pinned(group) else {
+        let Some((task, pin)) = self.pinned_task(group) else {
             // Without a pin, any host will do, unless the task shares a directory that its owner has yet to create.
             group.config.runtime.shared_data().next()?;
             let task = self.head.task(group.tasks.values().next()?)?;
@@ -298,7 +298,7 @@ impl Engine {
         }
         for other in super::rounds::preceding_tasks(&self.head, task.job()) {
             // A database whose backup cannot start must not block the backup of the files.
-            if other.status.is_assigned() || self.could_start(now, other) {
+            if other.status.is_assigned() || self.can_place_on_data_host(now, other) {
                 return Err(format!("{} saves its database first", other.job()));
             }
         }
@@ -328,7 +328,7 @@ impl Engine {
     }
 
     /// Whether nothing keeps a task from being placed on the host of its data.
-    fn could_start(&self, now: Now, task: &ScheduledTask) -> bool {
+    fn can_place_on_data_host(&self, now: Now, task: &ScheduledTask) -> bool {
         if task.status != ScheduleStatus::Pending
             || self.unavailable_secrets(&task.config).is_some()
         {

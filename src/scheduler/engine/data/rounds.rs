@@ -28,7 +28,11 @@ fn application_backup_jobs<'t>(tables: &'t Tables, job: &JobKey) -> Vec<&'t Cron
 }
 
 /// Returns the runs of the round with the time `at`.
-fn runs_of<'t>(tables: &'t Tables, job: &JobKey, at: Timestamp) -> Vec<(&'t CronJob, &'t CronRun)> {
+fn runs_in_round<'t>(
+    tables: &'t Tables,
+    job: &JobKey,
+    at: Timestamp,
+) -> Vec<(&'t CronJob, &'t CronRun)> {
     let mut runs = Vec::new();
     for cron in application_backup_jobs(tables, job) {
         let own = cron.runs.iter().filter(|it| it.at == at);
@@ -39,14 +43,14 @@ fn runs_of<'t>(tables: &'t Tables, job: &JobKey, at: Timestamp) -> Vec<(&'t Cron
 
 /// Returns when the round of a backup job's active run began. A run that a user has started like any other cron job has
 /// no round, so that backups which a script starts in a row are still restored together.
-pub(crate) fn start_of(tables: &Tables, job: &JobKey) -> Option<Timestamp> {
+pub(crate) fn round_start_time(tables: &Tables, job: &JobKey) -> Option<Timestamp> {
     let cron = tables.cron_job(job)?;
     cron.job.task.runtime.backup.as_ref()?;
     let run = cron.open_runs().next()?;
     if run.trigger != CronTrigger::Schedule && !run.is_of_round {
         return None;
     }
-    let runs = runs_of(tables, job, run.at);
+    let runs = runs_in_round(tables, job, run.at);
     runs.iter().map(|(_, it)| it.decided).min()
 }
 
@@ -59,7 +63,7 @@ enum BackupContent {
     Files,
 }
 
-fn content_of(tables: &Tables, cron: &CronJob) -> BackupContent {
+fn backup_content(tables: &Tables, cron: &CronJob) -> BackupContent {
     let runtime = &cron.job.task.runtime;
     if runtime.backup.iter().any(|it| it.makes_dump()) {
         return BackupContent::Dump;
@@ -83,8 +87,9 @@ pub(super) fn preceding_tasks<'t>(tables: &'t Tables, job: &JobKey) -> Vec<&'t A
         && own.job.task.runtime.backup.is_some()
         && let Some(run) = own.open_runs().next()
     {
-        for (cron, other) in runs_of(tables, job, run.at) {
-            if other.outcome.is_open() && content_of(tables, cron) < content_of(tables, own) {
+        for (cron, other) in runs_in_round(tables, job, run.at) {
+            if other.outcome.is_open() && backup_content(tables, cron) < backup_content(tables, own)
+            {
                 tasks.extend(tables.active_tasks_of_job(&cron.job.key));
             }
         }
@@ -96,7 +101,7 @@ pub(super) fn preceding_tasks<'t>(tables: &'t Tables, job: &JobKey) -> Vec<&'t A
 /// database was not known to be one, or if its backup had to be retried.
 pub(crate) fn handle_run_end(step: &mut Step<'_>, job: &JobKey, at: Timestamp) {
     let tables = step.tables.clone();
-    let runs = runs_of(&tables, job, at);
+    let runs = runs_in_round(&tables, job, at);
     if runs.iter().any(|(_, it)| it.outcome.is_open()) {
         return;
     }
@@ -106,12 +111,12 @@ pub(crate) fn handle_run_end(step: &mut Step<'_>, job: &JobKey, at: Timestamp) {
             ended, failed: 0, ..
         } = run.outcome
         {
-            saved.push((content_of(&tables, cron), ended));
+            saved.push((backup_content(&tables, cron), ended));
         }
     }
     for (cron, run) in &runs {
         let key = &cron.job.key;
-        let content = content_of(&tables, cron);
+        let content = backup_content(&tables, cron);
         let is_first_run = runs.iter().filter(|it| it.0.job.key == *key).count() == 1;
         if is_first_run
             && cron.runs.last() == Some(run)

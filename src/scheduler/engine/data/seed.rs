@@ -32,7 +32,7 @@ fn stays_on_old_host(host: Option<&AgentHost>, config: &TaskConfig) -> bool {
 
 /// Returns the paths of the new data directories that an update to `next` would fill with the files of a running task
 /// on `host`.
-pub(crate) fn planned_paths<'c>(
+pub(crate) fn paths_to_seed<'c>(
     tables: &Tables,
     task: &ScheduledTask,
     host: &AgentHost,
@@ -45,11 +45,15 @@ pub(crate) fn planned_paths<'c>(
     if !stays || !can_seed(&task.config, next) {
         return Vec::new();
     }
-    new_paths(tables, next, task.instance)
+    uncreated_data_paths(tables, next, task.instance)
 }
 
 /// Returns the paths of the directories that an instance has yet to create.
-fn new_paths<'c>(tables: &Tables, next: &'c TaskConfig, instance: u32) -> Vec<&'c DataLink> {
+fn uncreated_data_paths<'c>(
+    tables: &Tables,
+    next: &'c TaskConfig,
+    instance: u32,
+) -> Vec<&'c DataLink> {
     let own = tables.own_pin_for(next, instance);
     let mut links = Vec::new();
     for (name, link) in next.runtime.seeded_data() {
@@ -71,13 +75,16 @@ pub fn last_task_not_copied<'t>(
         .tasks_of_job(&next.job)
         .filter(|it| it.run_time().is_some());
     let last = earlier.max_by_key(|it| it.last_event_at())?;
-    let is_missed =
-        can_seed(&last.config, next) && !new_paths(tables, next, last.instance).is_empty();
+    let is_missed = can_seed(&last.config, next)
+        && !uncreated_data_paths(tables, next, last.instance).is_empty();
     is_missed.then_some(last)
 }
 
 /// Returns the last task of the instance that ran, if an update has stopped it and `task` has a directory to create.
-fn source<'t>(tables: &'t Tables, task: &ScheduledTask) -> Option<&'t Arc<ScheduledTask>> {
+fn seed_source_task<'t>(
+    tables: &'t Tables,
+    task: &ScheduledTask,
+) -> Option<&'t Arc<ScheduledTask>> {
     let is_new = |name: &String| match tables.own_pin(task).and_then(|it| it.directories.get(name))
     {
         Some(state) => *state == DataState::Unconfirmed(task.id.clone()),
@@ -104,7 +111,7 @@ fn source<'t>(tables: &'t Tables, task: &ScheduledTask) -> Option<&'t Arc<Schedu
 
 /// Returns the task whose files an assigned task copies.
 pub fn seed_task<'t>(tables: &'t Tables, task: &ScheduledTask) -> Option<&'t ScheduledTask> {
-    let source = source(tables, task).filter(|it| it.agent == task.agent)?;
+    let source = seed_source_task(tables, task).filter(|it| it.agent == task.agent)?;
     Some(source)
 }
 
@@ -112,7 +119,7 @@ impl Engine {
     /// Returns a pin without directories, which binds an unpinned task to the host that has the initial files for its
     /// new data.
     pub(super) fn seed_pin(&self, task: &ScheduledTask) -> Option<DataPin> {
-        let source = source(&self.head, task)?;
+        let source = seed_source_task(&self.head, task)?;
         let agent = source.agent.as_ref()?;
         // A host that was removed has no record.
         let host = source

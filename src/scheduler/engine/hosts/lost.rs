@@ -14,17 +14,17 @@ pub(crate) fn forget_disconnected(step: &mut Step<'_>, hosts: &BTreeSet<String>)
     let others = step.tables.hosts().filter(|it| !hosts.contains(&it.host));
     let kept = BTreeSet::from_iter(others.map(|it| it.agent.clone()));
     let connections = step.context.connections.clone();
-    forget(step, |agent| {
+    forget_agents(step, |agent| {
         !kept.contains(agent) && connections.get(agent).is_none_or(|it| !it.connected)
     });
 }
 
 /// Forgets the hosts of a backup that `head` has removed since.
 pub(crate) fn forget_removed(step: &mut Step<'_>, head: &Tables) {
-    forget(step, |agent| head.removed_hosts().is_retired(agent));
+    forget_agents(step, |agent| head.removed_hosts().is_retired(agent));
 }
 
-fn forget(step: &mut Step<'_>, is_lost: impl Fn(&AgentId) -> bool) {
+fn forget_agents(step: &mut Step<'_>, is_lost: impl Fn(&AgentId) -> bool) {
     let tables = step.tables.clone();
     // A lost host has no record if a new host has taken its name, so find the agents by their tasks and data.
     let mut agents = BTreeSet::from_iter(tables.loaded_agents());

@@ -54,7 +54,8 @@ fn times(step: &Step<'_>, config: &Arc<TaskConfig>) -> Vec<u64> {
         let mut old_files = current.runtime.files.iter();
         let old = old_files.find(|it| is_same_content(it, new))?;
         // Rendered content also depends on other fields, such as the versions of secrets.
-        let is_unchanged = layers(&current.runtime, new) == layers(&config.runtime, new)
+        let is_unchanged = overlapping_uploads(&current.runtime, new)
+            == overlapping_uploads(&config.runtime, new)
             && (!new.is_rendered || is_same_config(current, config));
         Some(old.modified_secs).filter(|it| is_unchanged && *it != 0)
     };
@@ -67,7 +68,7 @@ fn is_same_content(a: &Bundle, b: &Bundle) -> bool {
 
 /// The uploads that determine the content of the files in `bundle`. Removing an upload can uncover a file of another
 /// upload.
-fn layers<'a>(runtime: &'a RuntimeConfig, bundle: &Bundle) -> Vec<(&'a str, bool)> {
+fn overlapping_uploads<'a>(runtime: &'a RuntimeConfig, bundle: &Bundle) -> Vec<(&'a str, bool)> {
     let contains =
         |a: &Bundle, b: &Bundle| a.path == "." || Path::new(&b.path).starts_with(&a.path);
     let mut layers = Vec::new();

@@ -222,7 +222,12 @@ impl Engine {
             return 0;
         };
         let demand = Demand::new(config, options.executor_overhead);
-        let (only, mut limits) = match self.leader.pending.get(id).and_then(|it| self.pinned(it)) {
+        let (only, mut limits) = match self
+            .leader
+            .pending
+            .get(id)
+            .and_then(|it| self.pinned_task(it))
+        {
             Some((task, pin)) => {
                 let agent_host = self.available_host(now, task, &pin).ok();
                 let only: BTreeSet<_> = agent_host.iter().map(|it| it.agent.clone()).collect();

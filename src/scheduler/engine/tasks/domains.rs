@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// Keeps each domain in the routes of only one job: the job that claimed the domain last, once that job has a ready
 /// task.
-pub(super) fn assign(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
+pub(super) fn assign_domains_to_owners(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
     let mut owners = BTreeMap::new();
     for route in by_port.values_mut().filter(|it| !it.domains.is_empty()) {
         let ready = route.all_backends().filter(|it| !it.is_fallback);

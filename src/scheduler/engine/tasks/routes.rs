@@ -91,7 +91,7 @@ impl Engine {
         );
         let from_tasks = by_port.len();
         add_update_routes(&mut by_port, &self.committed);
-        super::domains::assign(&mut by_port, &self.committed);
+        super::domains::assign_domains_to_owners(&mut by_port, &self.committed);
         self.add_links(&mut by_port);
         let closes_task_ports = self.context.options.closes_task_ports;
         let mut hosts = Vec::new();
@@ -116,7 +116,7 @@ impl Engine {
         let table = Arc::new(RouteTable {
             routes,
             kept_ports,
-            stops: super::stops::all(&self.committed),
+            stops: super::stops::stop_modes(&self.committed),
             agent_key: self.committed.agent_key().map(str::to_owned),
             closes_task_ports,
             hosts,

@@ -4,15 +4,15 @@ use aurora_model::{Cause, ExposedPort, ScheduleStatus, ScheduledTask, StopMode, 
 use aurora_storage::Tables;
 use std::collections::BTreeMap;
 
-pub(super) fn all(tables: &Tables) -> BTreeMap<TaskId, StopMode> {
+pub(super) fn stop_modes(tables: &Tables) -> BTreeMap<TaskId, StopMode> {
     let tasks = tables.exposed_tasks();
     tasks
-        .filter_map(|it| Some((it.id.clone(), mode(tables, it)?)))
+        .filter_map(|it| Some((it.id.clone(), stop_mode(tables, it)?)))
         .collect()
 }
 
 /// Returns `None` for a task that is not stopping, or that nothing replaces.
-pub(crate) fn mode(tables: &Tables, task: &ScheduledTask) -> Option<StopMode> {
+pub(crate) fn stop_mode(tables: &Tables, task: &ScheduledTask) -> Option<StopMode> {
     use ScheduleStatus::{Draining, Killing, Preempting, Restarting};
     let ports = &task.config.runtime.expose;
     let finish = || {

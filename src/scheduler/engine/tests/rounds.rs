@@ -3,7 +3,7 @@
 use super::cron::{cron_config, minutes, ok, schedule, start};
 use super::world::{World, config, create, key};
 use crate::command::{Command, DataCommand};
-use crate::data::rounds::start_of;
+use crate::data::rounds::round_start_time;
 use aurora_base::clock::Timestamp;
 use aurora_model::{
     AgentId, Backup, BackupRecord, Capability, CronCollisionPolicy, DataDirectory, TaskConfig,
@@ -70,7 +70,7 @@ fn run_hour(world: &mut World, mut failures: u32) -> (String, BTreeSet<Option<Ti
         );
         if let Some((name, task)) = assigned.pop() {
             order.push(name);
-            rounds.insert(start_of(&world.tables(), &key(name)));
+            rounds.insert(round_start_time(&world.tables(), &key(name)));
             let fails = name == "sql" && failures > 0;
             failures -= u32::from(fails);
             let state = if fails {
@@ -138,11 +138,11 @@ fn backup_that_is_started_as_a_cron_job_is_in_no_round() {
     let mut world = world();
     ok(&mut world, &start("files"));
     assert!(world.tables().active_instance(&key("files"), 0).is_some());
-    assert_eq!(start_of(&world.tables(), &key("files")), None);
+    assert_eq!(round_start_time(&world.tables(), &key("files")), None);
     let (jobs, user) = ([key("sql")].into(), "u".to_owned());
     ok(
         &mut world,
         &Command::Data(DataCommand::BackUp { jobs, user }),
     );
-    assert!(start_of(&world.tables(), &key("sql")).is_some());
+    assert!(round_start_time(&world.tables(), &key("sql")).is_some());
 }

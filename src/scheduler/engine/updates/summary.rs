@@ -6,7 +6,7 @@ use aurora_policy::requests::describe_failures;
 use aurora_policy::update::Evidence;
 
 /// Describes the request counts of a version that has failed its watch.
-pub(super) fn failed(evidence: &Evidence) -> String {
+pub(super) fn describe_failed_watch(evidence: &Evidence) -> String {
     let new = evidence.new_tally();
     let old = evidence.old_tally();
     let kinds = describe_failures(&evidence.new_outcomes());
@@ -21,7 +21,7 @@ pub(super) fn failed(evidence: &Evidence) -> String {
 }
 
 /// Describes the request counts of a version that is not rolled back.
-pub(super) fn passed(evidence: &Evidence, is_revert: bool) -> String {
+pub(super) fn describe_passed_watch(evidence: &Evidence, is_revert: bool) -> String {
     let unavailable = evidence.possible_maintenance();
     let responses = evidence.new.responses;
     if unavailable > responses / 2 {
@@ -45,7 +45,7 @@ fn judged_requests(evidence: &Evidence, is_revert: bool) -> String {
         } else {
             "That is too little evidence for a rollback"
         };
-        return format!("{}. {reason}", failed(evidence));
+        return format!("{}. {reason}", describe_failed_watch(evidence));
     }
     let waiting = match new.waiting() {
         0 => String::new(),

@@ -318,7 +318,7 @@ impl UpdatedJob<'_> {
             evidence, total, ..
         } = self.reports();
         if self.record.watches_traffic() && runtime.domain_port().is_some() {
-            notices.push(summary::passed(
+            notices.push(summary::describe_passed_watch(
                 &Evidence {
                     new: total,
                     ..evidence
@@ -332,6 +332,6 @@ impl UpdatedJob<'_> {
 
     /// Returns the request counts behind [`Self::judge_traffic`].
     pub(super) fn describe_traffic(&self) -> String {
-        summary::failed(&self.reports().evidence)
+        summary::describe_failed_watch(&self.reports().evidence)
     }
 }

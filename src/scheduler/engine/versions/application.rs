@@ -24,7 +24,7 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
     if command.replaces_data {
         mark_data_replaced(step, job, None);
     }
-    progress::forget_undone(step, job);
+    progress::clear_undone_changes(step, job);
     if command.change.is_none() {
         progress::handle_unchanged_job(step, command);
     }
@@ -61,7 +61,7 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
                 application.last_change = Some(change);
             }
         }
-        set(step, &record, Some(application));
+        set_application(step, &record, Some(application));
         if step.context.level >= EarlierState::LEVEL {
             progress::mark_pending(step, command, &given.name);
         }
@@ -121,16 +121,24 @@ fn record_change(
 }
 
 /// Changes what a job records about its application, if the job belongs to an application.
-pub(super) fn edit(step: &mut Step<'_>, job: &JobKey, change: impl FnOnce(&mut Application)) {
+pub(super) fn edit_application(
+    step: &mut Step<'_>,
+    job: &JobKey,
+    change: impl FnOnce(&mut Application),
+) {
     if let Some(record) = step.tables.stored_record(job).cloned()
         && let Some(mut application) = record.application().cloned()
     {
         change(&mut application);
-        set(step, &record, Some(application));
+        set_application(step, &record, Some(application));
     }
 }
 
-pub(super) fn set(step: &mut Step<'_>, record: &JobRecord, application: Option<Application>) {
+pub(super) fn set_application(
+    step: &mut Step<'_>,
+    record: &JobRecord,
+    application: Option<Application>,
+) {
     if step.context.level >= Application::LEVEL && record.application() != application.as_ref() {
         let job = record.key().clone();
         let application = application.map(Box::new);
@@ -172,7 +180,7 @@ pub(crate) fn mark_data_users(step: &mut Step<'_>, owner: &JobKey, name: &String
         {
             application.replaced_data.insert(owner.clone());
             application.replaced_at = None;
-            set(step, &record, Some(application));
+            set_application(step, &record, Some(application));
         }
     }
 }
@@ -205,20 +213,20 @@ pub(crate) fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey, time: Option
             // replacement would also lack the run's effect.
             application.replaced_data.remove(job);
         }
-        set(step, &record, Some(application));
+        set_application(step, &record, Some(application));
     }
 }
 
 /// Clears the marks that make a batch job due, once all its instances run again.
 pub(super) fn handle_batch_run(step: &mut Step<'_>, job: &JobKey) {
-    edit(step, job, |it| it.replaced_data.clear());
+    edit_application(step, job, |it| it.replaced_data.clear());
 }
 
 /// Records when a batch job has succeeded, because its tasks are pruned long before its data's backups expire.
 pub(super) fn handle_batch_success(step: &mut Step<'_>, job: &JobKey) {
     if step.context.level >= Backup::LINEAGE_LEVEL {
         let now = step.now.wall;
-        edit(step, job, |it| it.succeeded_at = Some(now));
-        progress::complete(step, job);
+        edit_application(step, job, |it| it.succeeded_at = Some(now));
+        progress::mark_change_complete(step, job);
     }
 }

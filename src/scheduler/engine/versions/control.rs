@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// Runs a command on an existing job.
 pub(crate) fn run(step: &mut Step<'_>, command: &JobCommand) -> Result<Reply, Reply> {
     let JobCommand { job, action, user } = command;
-    super::progress::forget_undone(step, job);
+    super::progress::clear_undone_changes(step, job);
     let Some(record) = adopt(step, job) else {
         // The first deploy of a job builds before it creates the record.
         let has_tasks = step.tables.temporary_tasks_of(job).next().is_some();
@@ -132,7 +132,8 @@ pub(super) fn revert(
         let instances = step.tables.active_instances(key);
         let count = instances.len() as u32;
         let message = format!("Revert to version {number}");
-        let Some(update) = roll_to(step, &job.task, &instances, settings, message, user)? else {
+        let Some(update) = start_update_to(step, &job.task, &instances, settings, message, user)?
+        else {
             return Err(nothing_to_revert(step, current, target));
         };
         record_update(step, &update, count, number);
@@ -282,7 +283,7 @@ fn restart(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply,
         settings.strategy = UpdateStrategy::Queue { group_size: 1 };
     }
     let instances = step.tables.active_instances(key);
-    let update = roll_to(
+    let update = start_update_to(
         step,
         &config,
         &instances,
@@ -295,7 +296,7 @@ fn restart(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply,
 }
 
 /// Starts an update of `instances` to `config`. Returns `None` if they already run it.
-pub(super) fn roll_to(
+pub(super) fn start_update_to(
     step: &mut Step<'_>,
     config: &Arc<TaskConfig>,
     instances: &BTreeSet<InstanceId>,
@@ -398,7 +399,7 @@ fn scale_service(
     let want = resized(&have, count);
     let reason = |cause| Reason::new(cause, format!("Scaled to {count} by {user}")).by(user);
     let surplus = have.difference(&want).copied();
-    kill(step, key, surplus, &reason(Cause::Kill));
+    kill_instances(step, key, surplus, &reason(Cause::Kill));
     if count == 0 {
         check_level(step, "Scaling to zero")?;
         set_state(step, key, JobState::ScaledToZero);
@@ -421,7 +422,7 @@ fn resized(instances: &BTreeSet<InstanceId>, count: u32) -> BTreeSet<InstanceId>
     candidates.take(count as usize).collect()
 }
 
-pub(super) fn kill(
+pub(super) fn kill_instances(
     step: &mut Step<'_>,
     job: &JobKey,
     instances: impl Iterator<Item = InstanceId>,
@@ -500,7 +501,7 @@ pub(super) fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Resul
     let instances = InstanceRange::of(instances);
     set_state(step, key, JobState::Stopped { instances, cron });
     let active = step.tables.active_instances(key);
-    kill(step, key, active.into_iter(), &stop_reason(user));
+    kill_instances(step, key, active.into_iter(), &stop_reason(user));
     finish_stop(step, key, user, message)
 }
 
@@ -576,7 +577,7 @@ pub(super) fn remove(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Res
     stop(step, record, user)?;
     set_state(step, key, JobState::Killed);
     crate::data::handle_job_removal(step, record);
-    application::set(step, record, None);
+    application::set_application(step, record, None);
     // A deploy skips a batch job that has succeeded. Forget the success now, so that a removed job runs again whether
     // or not its record has been pruned.
     for version in record.versions() {

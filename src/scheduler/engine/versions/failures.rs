@@ -89,7 +89,7 @@ pub(super) fn check_default_target(
     let mut reply = Reply::invalid(format!(
         "Nothing was reverted: version {target} of {key} failed its requests from its deploy until it was replaced."
     ));
-    if let Some(working) = record.previous_working() {
+    if let Some(working) = record.previous_working_version() {
         let number = working.number;
         reply.messages.push(format!(
             "To return to the last version that worked, run: {command} {number}"

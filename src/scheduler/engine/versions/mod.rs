@@ -57,7 +57,7 @@ fn adopt(step: &mut Step<'_>, job: &JobKey) -> Option<Arc<JobRecord>> {
 fn adopt_anew(step: &mut Step<'_>, job: &JobKey) -> Option<Arc<JobRecord>> {
     let record = adopt(step, job)?;
     if *record.state() == JobState::Killed && step.tables.updates().active_of(job).is_none() {
-        application::set(step, &record, None);
+        application::set_application(step, &record, None);
     }
     Some(record)
 }
@@ -281,7 +281,7 @@ pub(super) fn follow_update(step: &mut Step<'_>, key: &UpdateKey, status: Update
     }
     let deployed = record.last_change().and_then(|it| it.update.as_ref());
     if status == UpdateStatus::RolledForward && deployed == Some(&key.id) {
-        progress::complete(step, job);
+        progress::mark_change_complete(step, job);
     }
     let mut versions = record.versions().iter();
     let Some(version) = versions.find(|it| it.update.as_ref() == Some(&key.id)) else {

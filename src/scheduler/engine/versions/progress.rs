@@ -1,6 +1,6 @@
 //! Records the progress of a deploy, and the state of each job before the deploy.
 
-use super::application::edit;
+use super::application::edit_application;
 use crate::command::{Command, DeployCommand, JobAction, UpdateCommand};
 use crate::step::Step;
 use crate::timeouts;
@@ -63,16 +63,16 @@ pub(super) fn handle_unchanged_job(step: &mut Step<'_>, command: &DeployCommand)
     let is_unfinished =
         change.missing_job.is_some() || marks.any(|it| it.is_open && it.planned_at <= change.at);
     if command.id.is_none() || !is_unfinished {
-        supersede(step, &command.job);
+        supersede_last_change(step, &command.job);
     } else if is_continued(step, command, change) {
         for record in tables.application_of(&command.job) {
-            edit(step, record.key(), take_over);
+            edit_application(step, record.key(), take_over);
         }
     } else if record.current().kind() == JobKind::Batch {
         // Taking over a batch job's change only prevents rollbacks, so any later deploy may do so.
-        edit(step, &command.job, take_over);
+        edit_application(step, &command.job, take_over);
     } else {
-        supersede(step, &command.job);
+        supersede_last_change(step, &command.job);
     }
 }
 
@@ -128,7 +128,7 @@ pub(super) fn has_run_batch(tables: &Tables, command: &DeployCommand) -> bool {
 }
 
 /// Clears the pending changes of a failed deploy whose undo has left no mix of versions.
-pub(super) fn forget_undone(step: &mut Step<'_>, job: &JobKey) {
+pub(super) fn clear_undone_changes(step: &mut Step<'_>, job: &JobKey) {
     let tables = step.tables.clone();
     let is_closed = |it: &&JobRecord| it.pending_change().is_some_and(|it| !it.is_open);
     let marked = Vec::from_iter(
@@ -143,16 +143,16 @@ pub(super) fn forget_undone(step: &mut Step<'_>, job: &JobKey) {
     let mixed = tables.mixed_applications();
     for job in marked {
         if !mixed.iter().any(|it| it.behind.contains(&job)) {
-            complete(step, job);
+            mark_change_complete(step, job);
         }
     }
 }
 
 /// Ends the deploy of the application of `job`. After a failure, the pending changes stay recorded, because the undo
 /// can fail too.
-pub(super) fn end(step: &mut Step<'_>, job: &JobKey, has_failed: bool) {
+pub(super) fn end_deploy(step: &mut Step<'_>, job: &JobKey, has_failed: bool) {
     for record in step.tables.clone().application_of(job) {
-        edit(step, record.key(), |it| {
+        edit_application(step, record.key(), |it| {
             match &mut it.pending {
                 Some(pending) if has_failed => pending.is_open = false,
                 _ => it.pending = None,
@@ -181,7 +181,7 @@ pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, applica
         .iter()
         .filter(|_| command.change.is_some())
     {
-        edit(step, job, |it| {
+        edit_application(step, job, |it| {
             if it.name == application {
                 it.pending = Some(PendingChange {
                     deploy: command.id.clone(),
@@ -197,7 +197,7 @@ pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, applica
             && (*awaited == command.job
                 || *record.key() == command.job && !command.siblings.contains(awaited))
         {
-            edit(step, record.key(), |it| {
+            edit_application(step, record.key(), |it| {
                 it.last_change
                     .iter_mut()
                     .for_each(|it| it.missing_job = None)
@@ -205,7 +205,7 @@ pub(super) fn mark_pending(step: &mut Step<'_>, command: &DeployCommand, applica
         }
     }
     if !step.tables.is_changing(&command.job) {
-        complete(step, &command.job);
+        mark_change_complete(step, &command.job);
     }
 }
 
@@ -214,7 +214,7 @@ pub(super) fn handle_job_removal(step: &mut Step<'_>, job: &JobKey) {
     let tables = step.tables.clone();
     let others = tables.application_of(job).filter(|it| it.key() != job);
     if let Some(last) = others.max_by_key(|it| it.last_change().map(|it| it.at)) {
-        edit(step, last.key(), |it| {
+        edit_application(step, last.key(), |it| {
             if let Some(change) = it.last_change.as_mut().filter(|it| it.earlier.is_some()) {
                 change.removed_since.insert(job.clone());
             }
@@ -223,8 +223,8 @@ pub(super) fn handle_job_removal(step: &mut Step<'_>, job: &JobKey) {
 }
 
 /// Records that the last change requested for a job is complete.
-pub(super) fn complete(step: &mut Step<'_>, job: &JobKey) {
-    edit(step, job, |it| it.pending = None);
+pub(super) fn mark_change_complete(step: &mut Step<'_>, job: &JobKey) {
+    edit_application(step, job, |it| it.pending = None);
 }
 
 /// Prevents a failure of a job's last deploy from undoing what `command` does to that job.
@@ -237,13 +237,13 @@ pub(super) fn handle_job_command(step: &mut Step<'_>, command: &Command) {
         Command::Update(UpdateCommand::Start { request, .. }) => &request.config.job,
         _ => return,
     };
-    supersede(step, job);
+    supersede_last_change(step, job);
 }
 
 /// Prevents a failed deploy from undoing the job's last change. A change without an earlier state cannot be undone
 /// anyway.
-pub(super) fn supersede(step: &mut Step<'_>, job: &JobKey) {
-    edit(step, job, |it| {
+pub(super) fn supersede_last_change(step: &mut Step<'_>, job: &JobKey) {
+    edit_application(step, job, |it| {
         if let Some(change) = &mut it.last_change {
             change.is_superseded = change.earlier.is_some();
         }

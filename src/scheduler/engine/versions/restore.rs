@@ -27,7 +27,7 @@ pub(super) fn restore(
     // The version that a deploy replaces is never evicted before the next change.
     let Some(target) = record.earlier_version().filter(|_| !is_forgotten) else {
         control::remove(step, record, user)?;
-        discard_current(step, record);
+        discard_current_version(step, record);
         return Ok(());
     };
     let mut target = JobVersion::clone(target);
@@ -46,14 +46,14 @@ pub(super) fn restore(
         return restore_service(step, record, earlier, &target, cause, user);
     }
     if record.current().number != target.number {
-        discard_current(step, record);
+        discard_current_version(step, record);
     }
     set_current(step, job, target.number);
     Ok(())
 }
 
 /// Prevents a later revert from selecting the version of the failed deploy.
-fn discard_current(step: &mut Step<'_>, record: &JobRecord) {
+fn discard_current_version(step: &mut Step<'_>, record: &JobRecord) {
     let mut version = JobVersion::clone(record.current());
     version.outcome = VersionOutcome::RolledBack;
     failures::set_good(step, version, false);
@@ -93,7 +93,7 @@ fn restore_service(
         && !config.runtime.is_per_host
     {
         let surplus = &step.tables.active_instances(job) - &instances;
-        control::kill(
+        control::kill_instances(
             step,
             job,
             surplus.into_iter(),
@@ -101,7 +101,9 @@ fn restore_service(
         );
     }
     let message = format!("Revert to version {}: {cause}", target.number);
-    if let Some(update) = control::roll_to(step, &config, &instances, settings, message, user)? {
+    if let Some(update) =
+        control::start_update_to(step, &config, &instances, settings, message, user)?
+    {
         record_update(step, &update, earlier.count, target.number);
         // Mark the undone version as bad. If this update fails, that version becomes current and good again.
         let undone = record.current();

@@ -32,11 +32,11 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
         return Err(rejection);
     }
     let tables = step.tables.clone();
-    let deploy = Deploy::find(&tables, command);
+    let deploy = Deploy::from_recorded_changes(&tables, command);
     let common = command
         .failure
         .as_ref()
-        .and_then(|it| deploy.common_obstacle(&tables, it));
+        .and_then(|it| deploy.obstacle_to_all_rollbacks(&tables, it));
     let mut reply = Reply::ok();
     let mut results = Vec::new();
     // A job releases a domain only after the former owner has claimed it again, so roll back the former owners first.
@@ -64,7 +64,7 @@ pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, 
     results.sort_by_cached_key(|result| command.jobs.iter().position(|it| *it == result.job));
     let has_obstacle = |text| results.iter().any(|it| it.obstacle.as_deref() == text);
     if common != Some(SUPERSEDED_REASON) && (command.failure.is_some() || has_obstacle(None)) {
-        deploy.end(step, &tables);
+        deploy.prevent_continuation(step, &tables);
     }
     if has_obstacle(Some(AFTER_BATCH_REASON)) {
         let remedy = "If their previous version still works with the data, run \"aurora revert\".";
@@ -185,7 +185,7 @@ struct Deploy<'a> {
 }
 
 impl<'a> Deploy<'a> {
-    fn find(tables: &'a Tables, command: &'a UndoCommand) -> Self {
+    fn from_recorded_changes(tables: &'a Tables, command: &'a UndoCommand) -> Self {
         // Another role could have used the same deploy ID.
         let roles = BTreeSet::from_iter(command.jobs.iter().map(JobKey::role));
         let mut changes = BTreeMap::new();
@@ -263,7 +263,7 @@ impl<'a> Deploy<'a> {
             ));
         }
         failures::check_default_target(step, record, version)?;
-        self.apply(step, changed, version, |step| {
+        self.roll_back_to_version(step, changed, version, |step| {
             let done = control::revert(step, record, Some(version), &self.command.user)?;
             reply.messages.extend(done.messages);
             Ok(())
@@ -322,7 +322,7 @@ impl<'a> Deploy<'a> {
             return skipped_job(job, obstacle);
         }
         let cause = format!("{} failed in the same deploy", failure.job.name());
-        let result = self.apply(step, changed, earlier.version, |step| {
+        let result = self.roll_back_to_version(step, changed, earlier.version, |step| {
             restore::restore(step, record, earlier, &cause, &self.command.user)
         });
         result.unwrap_or_else(|it| {
@@ -331,7 +331,11 @@ impl<'a> Deploy<'a> {
     }
 
     /// Returns the reason, if any, why none of the jobs can be rolled back.
-    fn common_obstacle(&self, tables: &Tables, failure: &DeployFailure) -> Option<&'static str> {
+    fn obstacle_to_all_rollbacks(
+        &self,
+        tables: &Tables,
+        failure: &DeployFailure,
+    ) -> Option<&'static str> {
         let own = self.changes.get(&failure.job);
         let last = tables
             .stored_record(&failure.job)
@@ -377,7 +381,7 @@ impl<'a> Deploy<'a> {
     }
 
     /// Rolls one job back to `version`. A rejection leaves the step as it was.
-    fn apply(
+    fn roll_back_to_version(
         &self,
         step: &mut Step<'_>,
         changed: &ChangedJob<'_>,
@@ -404,7 +408,7 @@ impl<'a> Deploy<'a> {
     }
 
     /// Prevents later deploys from continuing this deploy, in each application in which the caller may revert a job.
-    fn end(&self, step: &mut Step<'_>, before: &Tables) {
+    fn prevent_continuation(&self, step: &mut Step<'_>, before: &Tables) {
         let UndoCommand {
             jobs, rejections, ..
         } = self.command;
@@ -421,14 +425,14 @@ impl<'a> Deploy<'a> {
             else {
                 continue;
             };
-            progress::supersede(step, job);
+            progress::supersede_last_change(step, job);
             // The application's other jobs cannot be found through a job that the undo has removed.
             let is_member = step
                 .tables
                 .stored_record(job)
                 .is_some_and(|it| it.application().is_some());
             if is_member && ended.insert(application) {
-                progress::end(step, job, self.command.failure.is_some());
+                progress::end_deploy(step, job, self.command.failure.is_some());
             }
         }
     }

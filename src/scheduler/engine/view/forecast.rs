@@ -137,7 +137,7 @@ impl Forecast {
         next: &'c TaskConfig,
     ) -> Vec<&'c aurora_model::DataLink> {
         match task.agent.as_ref().and_then(|it| self.hosts.get(it)) {
-            Some(host) => crate::data::seed::planned_paths(&self.tables, task, host, next),
+            Some(host) => crate::data::seed::paths_to_seed(&self.tables, task, host, next),
             None => Vec::new(),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Only requests change the answer, never the mere passing of time: a broken site without visitors has not recovered.
 
-use super::{CHANGE_FACTOR, FAILURES_MIN, MAJORITY, SHARE_MIN, Tally};
+use super::{CHANGE_FACTOR, FAILURES_MIN, MAJORITY_FAILURE_RATE, SHARE_MIN, Tally};
 use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::Outcomes;
@@ -47,7 +47,9 @@ impl RequestLog {
     /// or failure.
     pub fn is_working(&self, version: u32) -> bool {
         let detector = &self.failures;
-        let latest = detector.kind.tally_for_recovery(&sum(&detector.window));
+        let latest = detector
+            .kind
+            .tally_for_recovery(&sum_outcomes(&detector.window));
         let is_enough = latest.requests as f64 >= RECOVERY_FAILURES || detector.is_window_full();
         let is_clean = is_enough && latest.share() < SHARE_MIN;
         detector.version == version && detector.failing.is_none() && is_clean
@@ -150,7 +152,7 @@ struct Period {
     outcomes: Outcomes,
 }
 
-fn sum<'a>(periods: impl IntoIterator<Item = &'a Period>) -> Outcomes {
+fn sum_outcomes<'a>(periods: impl IntoIterator<Item = &'a Period>) -> Outcomes {
     let mut sum = Outcomes::default();
     for period in periods {
         sum += period.outcomes;
@@ -208,11 +210,11 @@ impl Detector {
             self.failing = None;
         }
         while !self.window.is_empty() {
-            self.retire_oldest();
+            self.retire_oldest_period();
         }
     }
 
-    fn retire_oldest(&mut self) {
+    fn retire_oldest_period(&mut self) {
         let oldest = self.window.pop_front();
         if let Some(period) = oldest.filter(|_| self.failing.is_none()) {
             let tally = self.kind.tally(&period.outcomes);
@@ -227,17 +229,17 @@ impl Detector {
             Some(last) if period_number(last.at) == period_number(now) => last.outcomes += outcomes,
             _ => {
                 if self.is_window_full() {
-                    self.retire_oldest();
+                    self.retire_oldest_period();
                 }
                 self.window.push_back(Period { at: now, outcomes });
             }
         }
         let Some(mut failing) = self.failing else {
-            self.failing = self.detect(now);
+            self.failing = self.detect_incident(now);
             return;
         };
         let wanted = (RECOVERY_FAILURES / failing.share) as u64;
-        let latest = self.latest(wanted, failing.since);
+        let latest = self.tally_latest_requests(wanted, failing.since);
         let is_window_later = self.is_window_full() && self.window[0].at > failing.since;
         let is_enough = latest.requests >= wanted || is_window_later;
         let recovered_share = failing.share / CHANGE_FACTOR;
@@ -257,7 +259,7 @@ impl Detector {
                 failing.share = failing.tally().share().max(SHARE_MIN);
             }
             failing.is_severe = latest.has_mostly_failed();
-        } else if let Some(found) = self.detect(now) {
+        } else if let Some(found) = self.detect_incident(now) {
             // The new version fails too.
             failing = Incident {
                 first_version: failing.first_version.or(found.first_version),
@@ -268,7 +270,7 @@ impl Detector {
     }
 
     /// Sums the latest periods until they have `wanted` requests. Ignores periods before `since`.
-    fn latest(&self, wanted: u64, since: Instant) -> Tally {
+    fn tally_latest_requests(&self, wanted: u64, since: Instant) -> Tally {
         let mut outcomes = Outcomes::default();
         for period in self.window.iter().rev() {
             if outcomes.total() >= wanted || period.at < since {
@@ -279,17 +281,21 @@ impl Detector {
         self.kind.tally_for_recovery(&outcomes)
     }
 
-    fn detect(&self, now: Instant) -> Option<Incident> {
+    fn detect_incident(&self, now: Instant) -> Option<Incident> {
         let usual = Tally {
             requests: self.baseline_requests as u64,
             failures: self.baseline_failures as u64,
         };
         let tolerated = match self.kind {
-            Kind::Failures => usual.tolerated_share().min(MAJORITY),
+            Kind::Failures => usual.tolerated_share().min(MAJORITY_FAILURE_RATE),
             // An API that challenges each client with status 401 rejects half of its requests.
             Kind::Rejections => usual.tolerated_share(),
         };
-        if !self.kind.tally(&sum(&self.window)).exceeds(tolerated) {
+        if !self
+            .kind
+            .tally(&sum_outcomes(&self.window))
+            .exceeds(tolerated)
+        {
             return None;
         }
         let is_bad =
@@ -302,7 +308,7 @@ impl Detector {
         if last.at.since(since) < timeouts::FAILURES_SPAN_MIN || bad_periods < FAILURES_MIN {
             return None;
         }
-        let outcomes = sum(self.window.range(first..));
+        let outcomes = sum_outcomes(self.window.range(first..));
         let tally = self.kind.tally(&outcomes);
         let deploy = self
             .deploy

@@ -17,7 +17,7 @@ const SHARE_MIN: f64 = 0.05;
 /// A failure rate has changed if it has grown or shrunk by this factor.
 const CHANGE_FACTOR: f64 = 3.0;
 /// From this failure rate on, most requests count as failing. It is never accepted as the baseline.
-const MAJORITY: f64 = 0.5;
+const MAJORITY_FAILURE_RATE: f64 = 0.5;
 
 /// A number of requests, and how many of them have failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Tally {
     }
 
     pub fn has_mostly_failed(self) -> bool {
-        self.share() >= MAJORITY
+        self.share() >= MAJORITY_FAILURE_RATE
     }
 
     /// Returns the highest failure rate that later requests may have by chance. One failure is added to allow for a

@@ -20,7 +20,7 @@ pub fn major_changes(job: &JobKey, old: &RuntimeConfig, new: &RuntimeConfig) -> 
     [
         public_changes(old, new),
         data_changes(job, old, new),
-        deletions(old, new),
+        describe_deleted_paths(old, new),
         password_changes(old, new),
         isolation_changes(old, new),
     ]
@@ -55,7 +55,7 @@ fn public_ports(runtime: &RuntimeConfig) -> BTreeSet<u16> {
 }
 
 /// Describes a data directory that its job no longer declares.
-pub fn detached_data(name: &str) -> String {
+pub fn describe_detached_data(name: &str) -> String {
     format!(
         "data '{name}' stays behind, and the job no longer has it. Files outside a Data directory are lost when a task \
          is replaced"
@@ -63,12 +63,12 @@ pub fn detached_data(name: &str) -> String {
 }
 
 /// Describes a data directory that the job used to have, and that now starts empty.
-pub fn vanished_data(name: &str) -> String {
+pub fn describe_vanished_data(name: &str) -> String {
     format!("data '{name}' no longer exists, and starts empty")
 }
 
 /// Describes a change of a directory's path. The link to a single file leads to the same name in the directory.
-fn changed_path(
+fn describe_path_change(
     job: &JobKey,
     old: &DataDirectory,
     new: &DataDirectory,
@@ -124,9 +124,9 @@ fn data_changes(job: &JobKey, old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<S
             .find(|it| it.name == *name && it.of == directory.of);
         lines.push(match (kept, &directory.of) {
             (Some(kept), _) if kept == directory => continue,
-            (Some(kept), _) => changed_path(job, directory, kept, new),
+            (Some(kept), _) => describe_path_change(job, directory, kept, new),
             (None, Some(owner)) => format!("the job no longer shares data '{name}' of {owner}"),
-            (None, None) => detached_data(name),
+            (None, None) => describe_detached_data(name),
         });
     }
     for directory in &new.data {
@@ -148,7 +148,7 @@ fn data_changes(job: &JobKey, old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<S
 
 /// Describes the paths that will now be deleted from a kept working directory. For other jobs, `disposable` deletes
 /// nothing.
-fn deletions(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
+fn describe_deleted_paths(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
     let Some(data) = new.kept_workdir().filter(|it| it.of.is_none()) else {
         return Vec::new();
     };

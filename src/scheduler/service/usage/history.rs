@@ -104,7 +104,7 @@ impl Point {
 
     /// The start of the period of [`HISTORY_RESOLUTION`] that this point's requests belong to.
     pub fn period_start(&self) -> Instant {
-        start_of(period(self.at))
+        start_of_period(period_number(self.at))
     }
 }
 
@@ -125,12 +125,16 @@ impl History {
 
     /// Returns the requests of the last minute or so, and the length of that period.
     pub fn recent_requests(&self, now: Instant) -> (Requests, Duration) {
-        let first = period(now).saturating_sub(RECENT_PERIODS);
+        let first = period_number(now).saturating_sub(RECENT_PERIODS);
         let mut sum = Requests::default();
-        for point in self.points.iter().filter(|it| period(it.at) >= first) {
+        for point in self
+            .points
+            .iter()
+            .filter(|it| period_number(it.at) >= first)
+        {
             sum.add(&point.requests);
         }
-        let start = start_of(first);
+        let start = start_of_period(first);
         // Nothing is known about the time before a new job, or a new leader.
         let known = self.since.map_or(start, |since| since.max(start));
         (sum, now.since(known).max(timeouts::REQUEST_RATE_PERIOD_MIN))
@@ -139,20 +143,25 @@ impl History {
     pub(super) fn record(&mut self, now: Instant, totals: &Totals, requests: &Traffic) {
         let mut point = Point::new(now, totals);
         point.requests = Requests::of(requests);
-        if let Some(replaced) = self.points.back().filter(|it| period(it.at) == period(now)) {
+        if let Some(replaced) = self
+            .points
+            .back()
+            .filter(|it| period_number(it.at) == period_number(now))
+        {
             point.requests.add(&replaced.requests);
         }
-        self.points
-            .retain(|it| period(it.at) != period(now) && now.since(it.at) <= HISTORY_SPAN);
+        self.points.retain(|it| {
+            period_number(it.at) != period_number(now) && now.since(it.at) <= HISTORY_SPAN
+        });
         self.points.push_back(point);
         self.since.get_or_insert(now);
     }
 }
 
-fn period(at: Instant) -> u64 {
+fn period_number(at: Instant) -> u64 {
     at.since(Instant::ZERO).as_secs() / HISTORY_RESOLUTION.as_secs()
 }
 
-fn start_of(period: u64) -> Instant {
+fn start_of_period(period: u64) -> Instant {
     Instant::ZERO + Duration::from_secs(period * HISTORY_RESOLUTION.as_secs())
 }

@@ -255,16 +255,17 @@ impl JobRecord {
 
     /// Returns the version that a revert selects by default.
     pub fn previous_good(&self) -> Option<&Arc<JobVersion>> {
-        self.earlier_good().next()
+        self.earlier_good_versions().next()
     }
 
     /// Like [`Self::previous_good`], but skips the versions whose HTTP requests were failing.
-    pub fn previous_working(&self) -> Option<&Arc<JobVersion>> {
-        self.earlier_good().find(|it| !it.has_failed_requests)
+    pub fn previous_working_version(&self) -> Option<&Arc<JobVersion>> {
+        self.earlier_good_versions()
+            .find(|it| !it.has_failed_requests)
     }
 
     /// Returns the good versions that differ from the current one and precede it, newest first.
-    fn earlier_good(&self) -> impl Iterator<Item = &Arc<JobVersion>> {
+    fn earlier_good_versions(&self) -> impl Iterator<Item = &Arc<JobVersion>> {
         let current = self.current();
         self.versions.iter().rev().filter(move |it| {
             let is_older = it.number < current.number && it.kind() == current.kind();

@@ -84,7 +84,7 @@ struct DomainFault {
     is_served: bool,
 }
 
-fn fault(
+fn diagnose_job_domains(
     now: Timestamp,
     tables: &Tables,
     view: &View,
@@ -106,7 +106,7 @@ fn fault(
     }
     if is_enabled(tables) {
         let hosts = edge_hosts(tables);
-        let fault = usage.read(|store| certificate(now, store, &hosts, domains));
+        let fault = usage.read(|store| certificate_fault(now, store, &hosts, domains));
         return fault.or_else(|| misconfiguration(tables, view, usage, record));
     }
     let names = list(domains.iter().map(String::as_str));
@@ -167,8 +167,11 @@ fn misconfiguration(
 }
 
 /// Returns the reason why visitors cannot reach a job under one of its domains.
-pub(super) fn cause(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCause> {
-    let fault = fault(states.now, states.tables, states.view, states.usage, record)
+pub(super) fn unreachable_domain_cause(
+    states: &JobStates<'_>,
+    record: &JobRecord,
+) -> Option<JobCause> {
+    let fault = diagnose_job_domains(states.now, states.tables, states.view, states.usage, record)
         .filter(|it| !it.is_served)?;
     // The cause is external: issuing a certificate takes time, and a deploy provides neither the certificate nor the
     // edge.
@@ -179,7 +182,9 @@ pub(super) fn cause(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCau
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
     for record in facts.tables.stored_records() {
-        if let Some(fault) = fault(facts.now, facts.tables, facts.view, facts.usage, record) {
+        if let Some(fault) =
+            diagnose_job_domains(facts.now, facts.tables, facts.view, facts.usage, record)
+        {
             let job = record.key();
             let is_critical = fault.severity == Severity::Critical;
             let finding = Finding::of_job(
@@ -209,7 +214,7 @@ fn edge_hosts(tables: &Tables) -> BTreeSet<&str> {
         .collect()
 }
 
-fn certificate(
+fn certificate_fault(
     now: Timestamp,
     store: &UsageStore,
     hosts: &BTreeSet<&str>,

@@ -149,12 +149,12 @@ pub(super) fn causes(
     }
     let causes = found.into_values().chain(mixed_versions(states, record));
     let causes = causes.chain(unreachable_replacement(states, job));
-    let causes = causes.chain(not_spread(states, record));
+    let causes = causes.chain(single_host_cause(states, record));
     (causes.collect(), missing.len() + more_pending)
 }
 
 /// Finds a service with several instances that the loss of one host would take down.
-fn not_spread(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCause> {
+fn single_host_cause(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCause> {
     let tables = states.tables;
     let job = record.key();
     if states.view.agents.connected() < 2 || record.current().kind() != JobKind::Service {

@@ -223,7 +223,7 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     findings.extend(jobs::findings(facts));
     // Below this feature level, the log cannot record that the note was sent, so each new leader would repeat it.
     if facts.tables.level() >= aurora_storage::Alert::level_of(ProblemKind::RequestsRejected) {
-        findings.extend(requests::notes(
+        findings.extend(requests::client_error_notes(
             facts.tables,
             facts.usage,
             &facts.leader.cluster,
@@ -241,7 +241,7 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     }
     findings.extend(keys::findings(facts));
     findings.extend(cluster_backup::finding(facts));
-    findings.extend(restore::second_writer(facts));
+    findings.extend(restore::second_cluster_finding(facts));
     // If `close_task_ports` is off, open ports are expected, and `get_problems` lists them only as notes.
     if facts.view.closes_task_ports {
         findings.extend(ports::open_ports(facts.tables, facts.view));

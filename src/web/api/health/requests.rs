@@ -9,14 +9,14 @@ use aurora_policy::requests::{Incident, describe_failures};
 use aurora_scheduler::usage::{Usage, UsageStore};
 use aurora_storage::{JobRecord, JobState, Tables, VersionOutcome};
 
-fn latest(usage: &Usage, record: &JobRecord) -> Option<Incident> {
+fn latest_incident(usage: &Usage, record: &JobRecord) -> Option<Incident> {
     record.current().job.task.runtime.domain_port()?;
     usage.read(|it| it.requests(record.key())?.log.failing().copied())
 }
 
 /// Returns the failures of the version that is serving. The failures of a replaced version are ignored.
-fn failing(states: &JobStates<'_>, record: &JobRecord) -> Option<Incident> {
-    let failing = latest(states.usage, record)?;
+fn serving_version_incident(states: &JobStates<'_>, record: &JobRecord) -> Option<Incident> {
+    let failing = latest_incident(states.usage, record)?;
     states.tables.active_tasks_of_job(record.key()).next()?;
     let current = record.current();
     let is_replacing =
@@ -51,7 +51,7 @@ pub(super) fn cause(states: &JobStates<'_>, record: &JobRecord) -> Option<JobCau
         let summary = "has failed its requests, and too few have succeeded since";
         return Some(JobCause::new(CauseKind::RequestsFailing, summary));
     }
-    let failing = failing(states, record)?;
+    let failing = serving_version_incident(states, record)?;
     let tally = failing.tally();
     let mut summary = format!(
         "failed {} of {} requests in {} ({})",
@@ -100,7 +100,7 @@ pub(super) fn finding(
     {
         return None;
     }
-    let failing = failing(states, record)?;
+    let failing = serving_version_incident(states, record)?;
     let key = format!("{}/{job}", facts.leader.cluster);
     let is_new = began_with_deploy(record, &failing);
     let mixed = facts.tables.mixed_applications();
@@ -130,7 +130,7 @@ pub(super) fn finding(
 
 /// Describes each service that answers far more requests with a 4xx status than usual. Visitors can cause such
 /// responses.
-pub(crate) fn notes(tables: &Tables, usage: &Usage, cluster: &str) -> Vec<Finding> {
+pub(crate) fn client_error_notes(tables: &Tables, usage: &Usage, cluster: &str) -> Vec<Finding> {
     let rejecting = usage.read(|store| {
         let all = store.all_requests();
         Vec::from_iter(all.filter_map(|(job, it)| Some((job.clone(), *it.log.rejecting()?))))
@@ -174,5 +174,5 @@ pub(super) fn is_unknown(facts: &Facts<'_>, subject: &Subject) -> bool {
         .max()
         .is_some_and(|at| facts.now.since(at) < timeouts::REQUESTS_WARM_UP);
     is_inherited(facts.tables, facts.usage, &record)
-        || is_new && latest(facts.usage, &record).is_some()
+        || is_new && latest_incident(facts.usage, &record).is_some()
 }

@@ -18,7 +18,7 @@ pub(super) fn stood_down(view: &View) -> Finding {
 
 /// Detects another cluster, which cannot be contacted, by its backups in the same repository. Both the original and the
 /// restored cluster report the problem.
-pub(super) fn second_writer(facts: &Facts<'_>) -> Option<Finding> {
+pub(super) fn second_cluster_finding(facts: &Facts<'_>) -> Option<Finding> {
     let state = facts.tables.cluster_backup();
     if state.settings.is_none() || facts.tables.is_rehearsal() {
         return None;

@@ -333,7 +333,7 @@ impl<'a> JobStates<'a> {
         causes.extend(outcomes::of_update(self, record, is_mixed));
         causes.extend(outcomes::of_runs(self, record));
         causes.extend(requests::cause(self, record));
-        causes.extend(domains::cause(self, record));
+        causes.extend(domains::unreachable_domain_cause(self, record));
         let runtime = &record.current().job.task.runtime;
         for exposed in &runtime.expose {
             if let Some((kind, message)) =

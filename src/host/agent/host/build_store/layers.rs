@@ -58,7 +58,7 @@ pub(crate) fn mounted_trees(task: &TaskDirectory, order: &Order) -> Vec<PathBuf>
     if order.container.is_docker() {
         return Vec::new();
     }
-    let store = super::root_of(task);
+    let store = super::store_path_for_task(task);
     let spec = RootSpec::read_in(task.path()).ok().flatten();
     let mut layers = spec.and_then(|it| it.sandbox).unwrap_or_default().layers;
     layers.retain(|it| {

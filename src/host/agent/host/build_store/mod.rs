@@ -41,7 +41,7 @@ const SCRATCH_JOBS: &str = "scratch-jobs";
 /// The file in a task directory that stores the [`Usage`], if the task's sandbox has layers.
 const USAGE: &str = "builds";
 /// The suffix of a stored [`Purpose`] that marks a build result on which a task has run stably.
-const STABLE: &str = ", stable";
+const STABLE_BUILD_SUFFIX: &str = ", stable";
 /// As many as the good versions of a job that the scheduler always keeps.
 const KEPT_PER_JOB: usize = 3;
 /// The kernel allows 500 layers, and each is an open file while they are mounted.
@@ -190,7 +190,7 @@ pub(super) fn root_in(work_dir: &Path) -> PathBuf {
 }
 
 /// Returns the path of the build store of the agent that runs `task`.
-pub(super) fn root_of(task: &TaskDirectory) -> PathBuf {
+pub(super) fn store_path_for_task(task: &TaskDirectory) -> PathBuf {
     root_in(task.path().ancestors().nth(2).unwrap_or(task.path()))
 }
 
@@ -290,7 +290,7 @@ impl BuildStore {
             let stable = usage
                 .kept
                 .iter()
-                .map(|(key, purpose)| (key.clone(), format!("{purpose}{STABLE}")));
+                .map(|(key, purpose)| (key.clone(), format!("{purpose}{STABLE_BUILD_SUFFIX}")));
             usage.kept.extend(Vec::from_iter(stable));
         }
         for (marks, all) in [(JOBS, usage.kept), (SCRATCH_JOBS, usage.scratch)] {

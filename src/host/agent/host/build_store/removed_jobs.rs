@@ -4,7 +4,9 @@
 //! listed it before.
 
 use super::order::is_key;
-use super::{BuildStore, JOBS, Purpose, SCRATCH_JOBS, STABLE, UPLOAD_LAYERS_MAX, use_file_name};
+use super::{
+    BuildStore, JOBS, Purpose, SCRATCH_JOBS, STABLE_BUILD_SUFFIX, UPLOAD_LAYERS_MAX, use_file_name,
+};
 use aurora_base::durable;
 use aurora_executor::confined::Root;
 use aurora_model::Build;
@@ -81,7 +83,10 @@ fn use_file_names(job: &str) -> Vec<String> {
     let mut names = Vec::new();
     for purpose in purposes {
         names.push(use_file_name(job, &purpose));
-        names.push(use_file_name(job, &format!("{purpose}{STABLE}")));
+        names.push(use_file_name(
+            job,
+            &format!("{purpose}{STABLE_BUILD_SUFFIX}"),
+        ));
     }
     names
 }

@@ -20,7 +20,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub(super) const PREFIX: &str = ".incoming-";
+pub(super) const STAGING_PREFIX: &str = ".incoming-";
 const INTERRUPTED: &str =
     "the new copy is gone, after a reboot or another attempt. Repeat the command.";
 
@@ -33,7 +33,11 @@ pub(super) fn directory_name(incoming: &Incoming) -> String {
     } else {
         ""
     };
-    format!("{PREFIX}{kind}{:x}-{:.8}", incoming.id, proc::boot_id())
+    format!(
+        "{STAGING_PREFIX}{kind}{:x}-{:.8}",
+        incoming.id,
+        proc::boot_id()
+    )
 }
 
 fn check_replaceable(path: &Path) -> Result<(), OpenError> {
@@ -48,7 +52,7 @@ fn check_replaceable(path: &Path) -> Result<(), OpenError> {
 fn staged_in(instance: &Path) -> impl Iterator<Item = PathBuf> {
     subdirectories(instance).filter(|it| {
         it.file_name()
-            .is_some_and(|it| it.to_string_lossy().starts_with(PREFIX))
+            .is_some_and(|it| it.to_string_lossy().starts_with(STAGING_PREFIX))
     })
 }
 
@@ -310,7 +314,7 @@ impl DataStore {
     }
 
     /// Returns the staging directory in which the order's task receives new data directories.
-    fn staging_of(&self, order: &Order) -> Option<PathBuf> {
+    fn staging_directory(&self, order: &Order) -> Option<PathBuf> {
         let mut directories = order.runtime.data.iter();
         let directory = directories.find(|it| order.runtime.is_incoming(it))?;
         let instance = parent_of(&self.root, order, directory);
@@ -319,7 +323,7 @@ impl DataStore {
 
     /// Deletes what earlier attempts have left, so that it does not fill the disk for an order's new directories.
     pub(in crate::host) fn make_room(&self, order: &Order, is_alive: IsAlive<'_>) {
-        if let Some(own) = self.staging_of(order)
+        if let Some(own) = self.staging_directory(order)
             && let Some(instance) = own.parent()
         {
             self.discard_incoming(instance, is_alive, |it| it != own);
@@ -328,7 +332,7 @@ impl DataStore {
 
     /// Deletes the staged directories of an order. Returns whether a running task still prevents the deletion.
     pub(in crate::host) fn discard_staged(&self, order: &Order, is_alive: IsAlive<'_>) -> bool {
-        let Some(own) = self.staging_of(order) else {
+        let Some(own) = self.staging_directory(order) else {
             return false;
         };
         let is_in_use = self.readers.is_in_use(&own, is_alive);

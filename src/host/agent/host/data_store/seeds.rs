@@ -1,7 +1,7 @@
 //! Stages the initial content of a new data directory. The content is prepared next to the directory and renamed into
 //! place when the task opens its data, so the directory never exists with partial content. Every method blocks.
 
-use super::incoming::PREFIX;
+use super::incoming::STAGING_PREFIX;
 use super::store::{
     DataStore, OpenError, create, create_parents, directory_path, failed, instance_of, metadata,
 };
@@ -20,9 +20,9 @@ const EMPTY_STAGING_NAME: &str = ".new";
 
 /// Returns the staging directory of one task. Its name is unique, so that no other task can mistake it for its own
 /// complete copy.
-fn staging_of(instance: &Path, order: &Order, name: &str) -> PathBuf {
+fn staging_directory(instance: &Path, order: &Order, name: &str) -> PathBuf {
     let hash = Sha256::of(format!("{} {name}", order.task)).hex();
-    instance.join(format!("{PREFIX}{SEED_INFIX}{hash:.16}"))
+    instance.join(format!("{STAGING_PREFIX}{SEED_INFIX}{hash:.16}"))
 }
 
 impl DataStore {
@@ -36,7 +36,7 @@ impl DataStore {
 
     /// Deletes what earlier attempts have staged for the order's instance.
     pub(in crate::host) fn discard_seeds(&self, order: &Order, is_alive: IsAlive<'_>) {
-        let prefix = format!("{PREFIX}{SEED_INFIX}");
+        let prefix = format!("{STAGING_PREFIX}{SEED_INFIX}");
         let is_seed = |path: &Path| {
             path.file_name()
                 .is_some_and(|it| it.to_string_lossy().starts_with(&prefix))
@@ -52,7 +52,7 @@ impl DataStore {
         fill: impl FnOnce(Root) -> io::Result<()>,
     ) -> io::Result<()> {
         let instance = instance_of(&self.root, order);
-        let staging = staging_of(&instance, order, name);
+        let staging = staging_directory(&instance, order, name);
         {
             let _guard = self.pause();
             create_parents(&instance)?;
@@ -76,7 +76,7 @@ impl DataStore {
 /// Creates a directory with its staged content, or else empty.
 pub(super) fn create_directory(path: &Path, order: &Order, name: &str) -> Result<(), OpenError> {
     let instance = path.parent().unwrap_or(path);
-    let mut staging = staging_of(instance, order, name);
+    let mut staging = staging_directory(instance, order, name);
     if metadata(&staging)?.is_none() {
         // Create it under a temporary name, so that a crash cannot leave it with the wrong owner.
         staging = instance.join(EMPTY_STAGING_NAME);

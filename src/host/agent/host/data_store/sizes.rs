@@ -38,7 +38,7 @@ impl Sizes {
                 .lock()
                 .get(&path)
                 .is_none_or(|(_, due)| *due <= began);
-            if is_due && let Ok(size) = crate::limits::measure(&path) {
+            if is_due && let Ok(size) = crate::limits::usage_and_last_modified(&path) {
                 let due = began + clock::now().since(began) * IDLE_FACTOR;
                 self.known.lock().insert(path, (size, due));
             }

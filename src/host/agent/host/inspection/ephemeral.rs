@@ -52,7 +52,7 @@ impl SearchResult {
 }
 
 /// Searches the sandbox in the directory `task`, its `/tmp`, and its changes to its image.
-pub(super) fn find(
+pub(super) fn find_ephemeral_paths(
     task: &Path,
     order: &Order,
     ready_at: Option<Timestamp>,
@@ -176,7 +176,7 @@ impl Search<'_> {
             let is_fresh = || {
                 (1..=depth_max).contains(&depth)
                     && !listing.is_deployed
-                    && !self.is_in_lower(&directory)
+                    && !self.is_in_lower_layer(&directory)
             };
             let fresh = fresh.or_else(|| is_fresh().then(|| directory.clone()));
             let files = self.take_databases(listing.written);
@@ -224,7 +224,7 @@ impl Search<'_> {
             .iter()
             .flat_map(|it| it.open(parent, OFlags::DIRECTORY));
         let lower = Vec::from_iter(lower);
-        for name in names(Dir::read_from(&directory)) {
+        for name in entry_names(Dir::read_from(&directory)) {
             if self.entries_left == 0 || clock::now() >= self.deadline {
                 self.found.is_incomplete = true;
                 break;
@@ -302,13 +302,13 @@ impl Search<'_> {
         others
     }
 
-    fn is_in_lower(&self, directory: &Path) -> bool {
+    fn is_in_lower_layer(&self, directory: &Path) -> bool {
         let opened = self
             .lower
             .iter()
             .flat_map(|it| it.open(directory, OFlags::DIRECTORY));
         opened
-            .flat_map(|it| names(Dir::new(it)))
+            .flat_map(|it| entry_names(Dir::new(it)))
             .any(|it| !is_hidden(&it))
     }
 
@@ -328,7 +328,7 @@ fn common_parent(files: &[PathBuf]) -> &Path {
         .unwrap_or(&files[0])
 }
 
-fn names(directory: rustix::io::Result<Dir>) -> impl Iterator<Item = OsString> {
+fn entry_names(directory: rustix::io::Result<Dir>) -> impl Iterator<Item = OsString> {
     let entries = directory.into_iter().flatten().map_while(Result::ok);
     let names = entries.map(|it| OsStr::from_bytes(it.file_name().to_bytes()).to_owned());
     names.filter(|it| it != "." && it != "..")
@@ -387,7 +387,7 @@ mod tests {
     }
 
     fn database(task: &Path) -> Option<String> {
-        let first = find(task, &Order::default(), None, Instant::NEVER)
+        let first = find_ephemeral_paths(task, &Order::default(), None, Instant::NEVER)
             .all
             .into_iter()
             .next();
@@ -421,7 +421,7 @@ mod tests {
             ..RuntimeConfig::default()
         };
         Vec::from_iter(
-            find(
+            find_ephemeral_paths(
                 task.path(),
                 &Order {
                     runtime,
@@ -508,7 +508,9 @@ mod tests {
         let kind = EphemeralKind::ServerDatabase;
         let path = "var/pg".to_owned();
         assert_eq!(
-            Vec::from_iter(find(task.path(), &Order::default(), None, Instant::NEVER).all),
+            Vec::from_iter(
+                find_ephemeral_paths(task.path(), &Order::default(), None, Instant::NEVER).all
+            ),
             [EphemeralPath { kind, path }]
         );
     }
@@ -533,7 +535,7 @@ mod tests {
         let ready_at =
             Timestamp(start.duration_since(UNIX_EPOCH).unwrap().as_millis() as i64 + 70_000);
         let written_after_startup = || {
-            find(
+            find_ephemeral_paths(
                 task.path(),
                 &Order::default(),
                 Some(ready_at),
@@ -590,7 +592,7 @@ mod tests {
             for number in 0..ENTRIES_MAX {
                 fs::hard_link(&original, task.join(format!("sandbox/{number}"))).unwrap();
             }
-            let found = find(task, &Order::default(), None, Instant::NEVER);
+            let found = find_ephemeral_paths(task, &Order::default(), None, Instant::NEVER);
             let has_database = found.all.iter().any(|it| it.path == "deeper/shop.db");
             assert_eq!(has_database, is_uploaded);
             assert_eq!(found.is_incomplete, !is_uploaded);
@@ -600,7 +602,7 @@ mod tests {
     #[test]
     fn search_that_runs_out_of_time_is_incomplete() {
         let task = task_with(&["sandbox/shop.db"]);
-        let found = find(task.path(), &Order::default(), None, Instant::ZERO);
+        let found = find_ephemeral_paths(task.path(), &Order::default(), None, Instant::ZERO);
         assert!(found.is_incomplete && found.all.is_empty());
     }
 }

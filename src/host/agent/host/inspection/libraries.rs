@@ -11,7 +11,7 @@ const MAPS_BYTES_MAX: u64 = 1 << 20;
 /// libraries that a runtime has unpacked for itself.
 const INSTALLED: [&str; 6] = ["/bin", "/lib", "/lib64", "/opt", "/sbin", "/usr"];
 
-pub(super) fn find(pids: &[i32], work_dir: &Path) -> Option<String> {
+pub(super) fn find_replaced_library(pids: &[i32], work_dir: &Path) -> Option<String> {
     pids.iter().take(PROCESSES_MAX).find_map(|pid| {
         let file = File::open(format!("/proc/{pid}/maps")).ok()?;
         let mut maps = Vec::new();

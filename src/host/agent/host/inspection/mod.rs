@@ -67,7 +67,7 @@ impl TaskHost {
 }
 
 /// Searches each task whose search is due for user data that is not persistent, until [`SEARCH_TIMEOUT`]. Blocks.
-pub(super) fn search_due(shared: &Shared) {
+pub(super) fn search_due_tasks(shared: &Shared) {
     let deadline = clock::now() + SEARCH_TIMEOUT;
     let meters = shared.limiter.meters();
     for (task, _) in meters.iter().take_while(|_| clock::now() < deadline) {
@@ -93,11 +93,11 @@ fn inspect_task(
     let mut missing_path = None;
     if scope.has_libraries() && !order.container.has_image() {
         let work_dir = &shared.config.work_dir;
-        replaced_library = libraries::find(pids, work_dir);
+        replaced_library = libraries::find_replaced_library(pids, work_dir);
         let is_missing = |path: &&String| Path::new(path).try_exists().is_ok_and(|it| !it);
         let missing_entry = order.runtime.host_paths().iter().find(is_missing).cloned();
         missing_path = missing_entry
-            .or_else(|| programs::find_missing(pids, work_dir))
+            .or_else(|| programs::find_missing_program(pids, work_dir))
             .or_else(|| programs::find_missing_command(pids, &order));
     }
     // Services without exposed ports have no visitors, and Apache Aurora's services use their sandbox for scratch
@@ -111,7 +111,7 @@ fn inspect_task(
         mut all,
         written_after_startup,
         is_incomplete,
-    } = ephemeral::find(directory.path(), &order, ready_at, deadline);
+    } = ephemeral::find_ephemeral_paths(directory.path(), &order, ready_at, deadline);
     all.retain(|it| it.path.len() <= PATH_BYTES_MAX);
     let mut build_directories = Vec::new();
     if !all.is_empty() && !order.container.has_image() {
@@ -140,7 +140,7 @@ fn inspect_task(
         conflict_count,
         ephemeral_paths: all.into_iter().take(PATHS_PER_TASK).collect(),
         written_while_serving: written_after_startup.filter(|it| it.len() <= PATH_BYTES_MAX),
-        undeclared_ports: open_ports::find(pids, &order),
+        undeclared_ports: open_ports::find_undeclared_ports(pids, &order),
         replaced_library: replaced_library.filter(|it| it.len() <= PATH_BYTES_MAX),
         is_incomplete,
         missing_path: missing_path.filter(|it| it.len() <= PATH_BYTES_MAX),

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 const PORTS_MAX: usize = 8;
 
 /// Finds nothing for a task in a private network, whose sockets are not in the host's socket table.
-pub(super) fn find(pids: &[i32], order: &Order) -> Vec<u16> {
+pub(super) fn find_undeclared_ports(pids: &[i32], order: &Order) -> Vec<u16> {
     let sockets = pids.iter().copied().flat_map(proc::sockets_of);
     let inodes = BTreeSet::from_iter(sockets.map(|(_, inode)| inode));
     if inodes.is_empty() {

@@ -24,7 +24,7 @@ const PATH_BYTES_MAX: usize = 4_096;
 /// The kernel reads no more of a `#!` line.
 const SHEBANG_BYTES_MAX: u64 = 256;
 
-pub(super) fn find_missing(pids: &[i32], work_dir: &Path) -> Option<String> {
+pub(super) fn find_missing_program(pids: &[i32], work_dir: &Path) -> Option<String> {
     let is_of_host = |path: &PathBuf| {
         !path.starts_with(work_dir)
             && !path.starts_with(HOST_SANDBOX_ALIAS)
@@ -60,14 +60,14 @@ pub(super) fn find_missing_command(pids: &[i32], order: &Order) -> Option<String
     };
     // Uploads and data can be mounted at a path that only the task has.
     let roots = pids.iter().take(PROCESSES_MAX);
-    let roots = Vec::from_iter(roots.filter_map(|it| root_of(*it)));
+    let roots = Vec::from_iter(roots.filter_map(|it| open_process_root(*it)));
     let is_gone = |path: &PathBuf| {
         path.try_exists().is_ok_and(|it| !it) && roots.iter().all(|root| is_missing(root, path))
     };
     (!roots.is_empty() && candidates.iter().all(is_gone)).then(|| program.to_owned())
 }
 
-fn root_of(pid: i32) -> Option<Root> {
+fn open_process_root(pid: i32) -> Option<Root> {
     Root::chroot(Path::new(&format!("/proc/{pid}/root/."))).ok()
 }
 
@@ -78,8 +78,8 @@ fn is_missing(root: &Root, path: &Path) -> bool {
 
 fn missing_program(pid: i32) -> Option<PathBuf> {
     let process = PathBuf::from(format!("/proc/{pid}"));
-    let started = started_path(&process)?;
-    let root = root_of(pid)?;
+    let started = execve_path(&process)?;
+    let root = open_process_root(pid)?;
     let directory = fs::read_link(process.join("cwd")).ok()?;
     let path = directory.join(&started);
     let lacks_interpreter = interpreter(&root, &path).is_some_and(|it| is_missing(&root, &it));
@@ -99,7 +99,7 @@ fn missing_program(pid: i32) -> Option<PathBuf> {
 }
 
 /// Returns the path that was passed to `execve`. Unlike the command line, it survives a change of the process title.
-fn started_path(process: &Path) -> Option<PathBuf> {
+fn execve_path(process: &Path) -> Option<PathBuf> {
     let vector = fs::read(process.join("auxv")).ok()?;
     let (words, _) = vector.as_chunks::<8>();
     let (entries, _) = words.as_chunks::<2>();

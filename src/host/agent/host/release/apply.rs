@@ -62,11 +62,11 @@ impl Applier<'_> {
         disposable: &[Name],
     ) -> io::Result<()> {
         self.directory.create_layout()?;
-        self.recover(record)?;
+        self.recover_interrupted_changes(record)?;
         let conflicts = record.conflicts.len();
         let release = match release {
             Some(mut release) => {
-                self.dispose(record, disposable)?;
+                self.delete_disposable_paths(record, disposable)?;
                 self.reduce_build_to_mount_points(&mut release)?;
                 // A file that an earlier release removed is no longer a conflict: it now belongs to the program.
                 record
@@ -80,17 +80,17 @@ impl Applier<'_> {
                     entries: record.entries.clone(),
                     build_directories: record.build_directories.clone(),
                 };
-                self.dispose(record, disposable)?;
+                self.delete_disposable_paths(record, disposable)?;
                 same
             }
         };
         // One operation cannot turn a file into a directory or the reverse, so such paths are removed in a first pass.
         if let Some(remaining) = without_type_changes(&record.entries, &release.entries) {
-            self.update(record, &remaining)?;
+            self.update_directory(record, &remaining)?;
         }
-        self.update(record, &release.entries)?;
+        self.update_directory(record, &release.entries)?;
         for name in record.conflicts.clone() {
-            let found = self.directory.find(&name)?;
+            let found = self.directory.path_state(&name)?;
             if self
                 .directory
                 .matches_release(&name, &found, record.entries.get(&name))?
@@ -104,7 +104,7 @@ impl Applier<'_> {
         }
         record.id = release.id;
         record.build_directories = release.build_directories;
-        self.save(record)
+        self.save_record(record)
     }
 
     fn check_cancelled(&self) -> io::Result<()> {
@@ -114,13 +114,13 @@ impl Applier<'_> {
         Ok(())
     }
 
-    fn save(&self, record: &Record) -> io::Result<()> {
+    fn save_record(&self, record: &Record) -> io::Result<()> {
         self.check_cancelled()?;
         record.write(self.directory)
     }
 
     /// Records the changes that an interrupted attempt had completed.
-    fn recover(&self, record: &mut Record) -> io::Result<()> {
+    fn recover_interrupted_changes(&self, record: &mut Record) -> io::Result<()> {
         self.remove_staging()?;
         if record.pending.is_empty() {
             return Ok(());
@@ -128,8 +128,10 @@ impl Applier<'_> {
         // DURABILITY: an agent crash may have left changes unsynced, and they are about to be recorded as complete.
         self.sync_all()?;
         for (name, content) in std::mem::take(&mut record.pending) {
-            let found = self.directory.find(&name)?;
-            let mut is_made = self.directory.has(&name, &found, content.as_ref())?;
+            let found = self.directory.path_state(&name)?;
+            let mut is_made = self
+                .directory
+                .has_content(&name, &found, content.as_ref())?;
             if let Some(Content::File { mode, .. }) = &content
                 && Content::is_same(record.entries.get(&name), content.as_ref())
             {
@@ -143,7 +145,7 @@ impl Applier<'_> {
     }
 
     /// Deletes the `disposable` paths and drops them from the record, so that the release adds them again.
-    fn dispose(&self, record: &mut Record, disposable: &[Name]) -> io::Result<()> {
+    fn delete_disposable_paths(&self, record: &mut Record, disposable: &[Name]) -> io::Result<()> {
         let mut paths = Vec::from_iter(disposable);
         // Skip paths in build directories: only their mount points are stored here, and a running cron job may be using
         // them.
@@ -161,10 +163,10 @@ impl Applier<'_> {
             record.id.clear();
             // ORDER: save the record first. After a crash, the deletion would otherwise look like a change by the
             // program.
-            self.save(record)?;
+            self.save_record(record)?;
         }
         for name in paths {
-            if let PathState::Entry(entry, _) = self.directory.find(name)? {
+            if let PathState::Entry(entry, _) = self.directory.path_state(name)? {
                 self.check_cancelled()?;
                 with_write_access(&entry, || entry.remove()).map_err(named(path(name)))?;
             }
@@ -188,7 +190,7 @@ impl Applier<'_> {
     }
 
     /// Updates the directory and `record` to match `target`. The caller stores the record.
-    fn update(&self, record: &mut Record, target: &Entries) -> io::Result<()> {
+    fn update_directory(&self, record: &mut Record, target: &Entries) -> io::Result<()> {
         let removed = record
             .entries
             .keys()
@@ -205,12 +207,12 @@ impl Applier<'_> {
         let mut created = Vec::new();
         for name in &differing {
             let content = target.get(name);
-            let found = self.directory.find(name)?;
+            let found = self.directory.path_state(name)?;
             let is_file = found.file_type().is_some_and(|it| !it.is_dir());
             if is_file && !record.entries.contains_key(name) {
                 created.push(name.clone());
             }
-            let decision = self.decide(name, &found, record, content);
+            let decision = self.decide_path_change(name, &found, record, content);
             match decision.map_err(named(path(name)))? {
                 Decision::Change => changes.push(Change {
                     name,
@@ -231,7 +233,7 @@ impl Applier<'_> {
                 .iter()
                 .map(|it| (it.name.clone(), it.content.cloned()))
                 .collect();
-            self.save(record)?;
+            self.save_record(record)?;
             let made = self.stage(&changes).and_then(|()| self.commit(&changes));
             // Clean up after a failure too, because the disk may be full.
             self.remove_staging()?;
@@ -250,7 +252,7 @@ impl Applier<'_> {
     }
 
     /// Decides what to do with a path whose content differs between the `new` release and the recorded release.
-    fn decide(
+    fn decide_path_change(
         &self,
         name: &[u8],
         found: &PathState,
@@ -276,7 +278,7 @@ impl Applier<'_> {
             return Ok(Decision::Conflict);
         }
         let is_untouched = !matches!(found, PathState::Blocked)
-            && directory.has(name, found, old)?
+            && directory.has_content(name, found, old)?
             && !directory.is_journaled(name)?;
         Ok(match (is_untouched, is_mode_change) {
             (true, _) => Decision::Change,
@@ -355,7 +357,7 @@ impl Applier<'_> {
     /// Makes one change. Returns false if the path was modified after it was examined.
     fn commit_entry(&self, number: usize, change: &Change<'_>) -> io::Result<bool> {
         let root = &self.directory.root;
-        let found = self.directory.find(change.name)?;
+        let found = self.directory.path_state(change.name)?;
         // The modification time of a directory changes with its content.
         let is_directory = found.file_type() == Some(FileType::Directory);
         let concerns_directory =
@@ -375,7 +377,7 @@ impl Applier<'_> {
     }
 
     fn remove_staging(&self) -> io::Result<()> {
-        match self.directory.find(STAGING_DIRECTORY.as_bytes())? {
+        match self.directory.path_state(STAGING_DIRECTORY.as_bytes())? {
             PathState::Entry(entry, _) => entry.remove(),
             PathState::Nothing | PathState::Blocked => Ok(()),
         }

@@ -12,7 +12,7 @@ use std::io;
 
 /// The file that lists the conflicts at the task's start, each with the release's version. The task cannot change this
 /// file, unlike the release record.
-const FILE: &str = "conflicts";
+const CONFLICTS_FILE: &str = "conflicts";
 /// The number of paths that a failure message names.
 const LISTED_PATHS_MAX: usize = 3;
 
@@ -27,11 +27,14 @@ pub(super) fn store(task: &TaskDirectory, record: &Record) -> io::Result<()> {
             .iter()
             .map(|it| (it, record.entries.get(it))),
     );
-    task.write_file(FILE, &postcard::to_stdvec(&all).map_err(io::Error::other)?)
+    task.write_file(
+        CONFLICTS_FILE,
+        &postcard::to_stdvec(&all).map_err(io::Error::other)?,
+    )
 }
 
 fn read(task: &TaskDirectory) -> Vec<(Name, Option<Content>)> {
-    postcard::from_bytes(&task.read_file(FILE).unwrap_or_default()).unwrap_or_default()
+    postcard::from_bytes(&task.read_file(CONFLICTS_FILE).unwrap_or_default()).unwrap_or_default()
 }
 
 /// Returns a path as its user would write it.
@@ -55,11 +58,11 @@ pub(in crate::host) fn current(
     };
     let mut all = read(task);
     if !all.is_empty()
-        && let Ok(directory) = super::open(shared, order, data)
+        && let Ok(directory) = super::open_kept_directory(shared, order, data)
     {
         all.retain(|(name, content)| {
             let matches_release =
-                || directory.matches_release(name, &directory.find(name)?, content.as_ref());
+                || directory.matches_release(name, &directory.path_state(name)?, content.as_ref());
             !as_user(&order.identity, matches_release).unwrap_or(false)
         });
     }

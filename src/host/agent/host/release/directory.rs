@@ -62,7 +62,7 @@ impl KeptDirectory {
     /// Creates the working directory and `HOME`, unless they exist.
     pub(super) fn create_layout(&self) -> io::Result<()> {
         for name in [workdir::APP, workdir::HOME] {
-            match self.find(name.as_bytes())?.file_type() {
+            match self.path_state(name.as_bytes())?.file_type() {
                 None => drop(self.root.entry(Path::new(name))?.create_directory()?),
                 Some(FileType::Directory) => {}
                 Some(_) => {
@@ -90,7 +90,7 @@ impl KeptDirectory {
 
     /// Whether a path is missing or an empty directory.
     pub(super) fn is_missing_or_empty(&self, name: &[u8]) -> io::Result<bool> {
-        Ok(match self.find(name)?.file_type() {
+        Ok(match self.path_state(name)?.file_type() {
             None => true,
             Some(FileType::Directory) => self.names_in(name).is_ok_and(|it| it.is_empty()),
             Some(_) => false,
@@ -106,7 +106,7 @@ impl KeptDirectory {
         Ok(names)
     }
 
-    pub(super) fn find(&self, name: &[u8]) -> io::Result<PathState> {
+    pub(super) fn path_state(&self, name: &[u8]) -> io::Result<PathState> {
         let error = match self.root.entry(path(name)) {
             Ok(entry) => {
                 return Ok(match entry.stat() {
@@ -126,7 +126,7 @@ impl KeptDirectory {
     }
 
     /// Whether the entry `found` has this content. Ignores the entry's mode and timestamps.
-    pub(super) fn has(
+    pub(super) fn has_content(
         &self,
         name: &[u8],
         found: &PathState,
@@ -166,7 +166,7 @@ impl KeptDirectory {
         }
         for ending in ["-wal", "-journal"] {
             if self
-                .find(&[name, ending.as_bytes()].concat())?
+                .path_state(&[name, ending.as_bytes()].concat())?
                 .stat()
                 .is_some()
             {
@@ -192,6 +192,6 @@ impl KeptDirectory {
         if found.stat().is_some() && self.is_journaled(name)? {
             return Ok(false);
         }
-        self.has(name, found, content)
+        self.has_content(name, found, content)
     }
 }

@@ -54,7 +54,7 @@ impl OverlayDirectories {
     }
 }
 
-pub(super) fn name_of(path: &Path) -> Name {
+pub(super) fn path_bytes(path: &Path) -> Name {
     path.as_os_str().as_bytes().to_vec()
 }
 
@@ -173,9 +173,9 @@ impl<'a> Layers<'a> {
         };
         for path in task_files {
             for parent in path.ancestors().skip(1).filter(|it| is_below_top_level(it)) {
-                entries.insert(name_of(parent), Content::Directory);
+                entries.insert(path_bytes(parent), Content::Directory);
             }
-            entries.insert(name_of(&path), mount_point.clone());
+            entries.insert(path_bytes(&path), mount_point.clone());
         }
         Ok(Release {
             id: self.id(),
@@ -183,7 +183,7 @@ impl<'a> Layers<'a> {
             build_directories: self
                 .build_directories_in(&listing)
                 .iter()
-                .map(|it| name_of(it))
+                .map(|it| path_bytes(it))
                 .collect(),
         })
     }
@@ -191,7 +191,7 @@ impl<'a> Layers<'a> {
     /// Returns the job's `disposable` paths. A path without `~/` applies to both the working directory and `HOME`.
     pub(super) fn disposable(&self) -> Vec<Name> {
         // The snooze file must not outlive its task, or every later release would pass its health checks.
-        let mut names = vec![name_of(&self.layout.workdir("").join(paths::SNOOZE))];
+        let mut names = vec![path_bytes(&self.layout.workdir("").join(paths::SNOOZE))];
         for path in self
             .order
             .runtime
@@ -201,12 +201,12 @@ impl<'a> Layers<'a> {
         {
             match aurora_model::workdir::below_home(path) {
                 Some(".") => {}
-                Some(rest) => names.push(name_of(&self.layout.home("").join(rest))),
+                Some(rest) => names.push(path_bytes(&self.layout.home("").join(rest))),
                 None => names.extend(
                     self.layout
                         .directories()
                         .iter()
-                        .map(|it| name_of(&it.join(path))),
+                        .map(|it| path_bytes(&it.join(path))),
                 ),
             }
         }
@@ -236,7 +236,7 @@ pub(super) fn entries_of(listing: &Manifest) -> Entries {
             Kind::Symlink(target) => Content::Symlink(target.clone()),
             Kind::HardLink(_) | Kind::Removed => continue,
         };
-        entries.insert(name_of(path), content);
+        entries.insert(path_bytes(path), content);
     }
     entries
 }

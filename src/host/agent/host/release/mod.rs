@@ -47,7 +47,7 @@ use std::sync::Arc;
 const NO_STEP: usize = 0;
 
 /// Stages the content of the data directories that the task is about to create.
-pub(super) async fn seed(builder: &Builder<'_>) -> Result<(), Unbuilt> {
+pub(super) async fn stage_initial_data(builder: &Builder<'_>) -> Result<(), Unbuilt> {
     let Builder { task, order, .. } = *builder;
     if order
         .runtime
@@ -81,7 +81,7 @@ pub(super) async fn seed(builder: &Builder<'_>) -> Result<(), Unbuilt> {
             task.id
         );
     }
-    let seeded = run(
+    let seeded = run_with_progress(
         builder,
         "Filling the new data",
         move |shared, order, directory| {
@@ -95,7 +95,7 @@ pub(super) async fn seed(builder: &Builder<'_>) -> Result<(), Unbuilt> {
 }
 
 /// Prepares the kept working directory of a task, if it has one.
-pub(super) async fn enter(builder: &Builder<'_>) -> Result<(), Unbuilt> {
+pub(super) async fn prepare_kept_workdir(builder: &Builder<'_>) -> Result<(), Unbuilt> {
     let Some(data) = builder.order.runtime.kept_workdir().cloned() else {
         return Ok(());
     };
@@ -103,8 +103,8 @@ pub(super) async fn enter(builder: &Builder<'_>) -> Result<(), Unbuilt> {
         unpack(builder).await?;
     }
     let activity = format!("Applying the release to data '{}'", data.name);
-    run(builder, &activity, move |shared, order, task| {
-        prepare(shared, order, task, &data)
+    run_with_progress(builder, &activity, move |shared, order, task| {
+        apply_release_and_record_mounts(shared, order, task, &data)
     })
     .await
 }
@@ -127,7 +127,7 @@ async fn unpack(builder: &Builder<'_>) -> Result<Usage, Unbuilt> {
 /// Runs `work` on a thread, and periodically reports progress.
 ///
 /// The thread is awaited even if the task is killed, so that the next task cannot open the directory meanwhile.
-async fn run(
+async fn run_with_progress(
     builder: &Builder<'_>,
     activity: &str,
     work: impl FnOnce(&Shared, &Order, &TaskDirectory) -> io::Result<()> + Send + 'static,
@@ -157,13 +157,17 @@ async fn run(
 }
 
 /// Opens the data directory that stores the working directory of an order's task.
-fn open(shared: &Shared, order: &Order, data: &DataDirectory) -> io::Result<KeptDirectory> {
+fn open_kept_directory(
+    shared: &Shared,
+    order: &Order,
+    data: &DataDirectory,
+) -> io::Result<KeptDirectory> {
     let path = store::path_of(&shared.data.root, order, data);
     Ok(KeptDirectory::new(Root::beneath(&path)?))
 }
 
 /// Applies the release if this task is responsible for that, and records what the executor must mount. Blocks.
-fn prepare(
+fn apply_release_and_record_mounts(
     shared: &Shared,
     order: &Order,
     task: &TaskDirectory,
@@ -178,7 +182,7 @@ fn prepare(
             "it never stores templates or secret files, which need a host that isolates tasks",
         ));
     }
-    let directory = open(shared, order, data)?;
+    let directory = open_kept_directory(shared, order, data)?;
     let mut record = match as_user(user, || Record::read(&directory)) {
         Ok(record) => record,
         // `aurora run` must still start, because the user needs it to repair the record.

@@ -114,7 +114,7 @@ impl Move<'_> {
             let directory = self.source_directory(name, owners, None);
             let path = directory_path(instance, name)?;
             let (is_staged, outcome) = match there {
-                Some(_) => plan(&directory, &path, own.contains_key(name))?,
+                Some(_) => plan_directory_copy(&directory, &path, own.contains_key(name))?,
                 None => (
                     false,
                     "is current only on the new host, and was not compared",
@@ -225,7 +225,7 @@ fn create_staging(instance: &Path, incoming: &Incoming) -> io::Result<PathBuf> {
 }
 
 /// Returns whether a directory must be copied to `path`, and the outcome to report.
-fn plan(
+fn plan_directory_copy(
     directory: &SourceDirectory<'_>,
     path: &Path,
     exists: bool,

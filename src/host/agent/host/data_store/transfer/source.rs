@@ -22,7 +22,7 @@ fn respond(result: Result<impl Serialize, OpenError>) -> Vec<u8> {
     ))
 }
 
-pub(super) fn read(root: &Root, ranges: &[FileRange]) -> io::Result<Bytes> {
+pub(super) fn read_ranges(root: &Root, ranges: &[FileRange]) -> io::Result<Bytes> {
     let mut bytes = Vec::new();
     for range in ranges {
         let at = listing::path(&range.path);
@@ -43,12 +43,14 @@ impl DataStore {
         let job = call.job.each_ref().map(String::as_str);
         let instance = instance_path(&self.root, job, call.instance);
         match &call.query {
-            DataQuery::Describe(user) => respond(self.describe(call, &instance, user, is_alive)),
+            DataQuery::Describe(user) => {
+                respond(self.describe_original(call, &instance, user, is_alive))
+            }
             DataQuery::List(name, from) => {
                 respond(self.within(&instance, name, |it| listing::page(it, from)))
             }
             DataQuery::Read(name, ranges) => {
-                respond(self.within(&instance, name, |it| read(it, ranges)))
+                respond(self.within(&instance, name, |it| read_ranges(it, ranges)))
             }
         }
     }
@@ -85,7 +87,7 @@ impl DataStore {
         Ok(directories)
     }
 
-    fn describe(
+    fn describe_original(
         &self,
         call: &DataCall,
         instance: &Path,

@@ -151,7 +151,7 @@ impl SourceDirectory<'_> {
             None => self
                 .link
                 .call(&DataQuery::Read(self.name.to_owned(), ranges.to_vec()))?,
-            Some(root) => super::source::read(root, ranges)?,
+            Some(root) => super::source::read_ranges(root, ranges)?,
         };
         let mut rest = &bytes[..];
         for range in ranges {
