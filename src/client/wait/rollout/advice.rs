@@ -99,7 +99,8 @@ const RULES: &[Rule] = &[
             !it.runtime.data.is_empty() && it.failed_with(&["device or resource busy", "ebusy"])
         },
         remedy: "A program cannot delete or replace the path of a Data. Empty a directory instead. For a single file, \
-                 resolve its real path with realpath, create the new file in that directory, and rename it there.",
+                 first stop every job that uses it with 'aurora stop', or what they write meanwhile is lost. Then \
+                 create the new file beside the real path, which realpath returns, and rename it there.",
     },
     Rule {
         applies: |it| it.has_finished,
