@@ -266,20 +266,24 @@ fn plan_all(
     secrets::add_secret_warnings(session, &file.application, &mut steps);
     sequence::record_remaining_jobs(&mut steps);
     if steps.iter().any(undo::is_together) {
-        // Below feature level 8, the scheduler does not continue deploys, so one that joins an update reuses its ID.
-        let joined = steps
-            .iter()
-            .find(|it| matches!(it.action, Action::AwaitUpdate(_)));
-        let last = joined.and_then(|it| it.versions.as_ref()?.last_change.clone());
-        let id = last
-            .filter(|it| !it.is_undoable)
-            .and_then(|it| it.deploy_id);
-        let id = id.unwrap_or_else(|| Rng::from_os().uuid());
-        for step in &mut steps {
-            step.deploy_id = Some(id.clone());
-        }
+        assign_deploy_id(&mut steps);
     }
     Ok((steps, leftovers.unwrap_or_default()))
+}
+
+fn assign_deploy_id(steps: &mut [Step]) {
+    // Below feature level 8, the scheduler does not continue deploys, so one that joins an update reuses its ID.
+    let joined = steps
+        .iter()
+        .find(|it| matches!(it.action, Action::AwaitUpdate(_)));
+    let last = joined.and_then(|it| it.versions.as_ref()?.last_change.clone());
+    let id = last
+        .filter(|it| !it.is_undoable)
+        .and_then(|it| it.deploy_id);
+    let id = id.unwrap_or_else(|| Rng::from_os().uuid());
+    for step in steps {
+        step.deploy_id = Some(id.clone());
+    }
 }
 
 /// A step whose plan has failed has no deployed job, so it gets all warnings. One of them may explain the failure.
