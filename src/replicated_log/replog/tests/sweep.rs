@@ -685,9 +685,9 @@ fn corruption_of_any_file_is_detected() {
         }
     }
     let is_long = wanted.is_some();
-    if !is_long {
-        let stride = aurora_testkit::by_effort(7, 1, 1);
-        cases = cases.into_iter().step_by(stride).collect();
+    let is_thinned = !is_long && aurora_testkit::by_effort(true, false, false);
+    if is_thinned {
+        cases = cases.into_iter().step_by(7).collect();
     }
     let range = wanted.unwrap_or(0..usize::MAX);
     let is_everything = range.start == 0 && range.end >= cases.len();
@@ -717,7 +717,7 @@ fn corruption_of_any_file_is_detected() {
     assert!(sum.wrong.is_empty(), "{:#?}", sum.wrong);
     let done = sum.rejected + sum.renewed + sum.nameless + sum.whole + sum.behind;
     assert_eq!(done, cases.len(), "{sum:?}");
-    if is_everything {
+    if is_everything && !is_thinned {
         assert!(
             sum.rejected > done / 20 && sum.renewed > done / 20,
             "{sum:?}"

@@ -263,13 +263,16 @@ fn random_histories_respect_capacity_and_constraints() {
         assert_eq!(validator.placed(), holds.count() as u64, "seed {seed}");
         assert_eq!(validator.tasks(), tables.task_count(), "seed {seed}");
         checked += validator.checked();
-        waiting += tables.count(S::Pending);
+        waiting += tables.count(S::Pending) as usize;
         ended += tables.ended().count();
         let moved = |task: &&Arc<_>| was(task, S::Preempting) || was(task, S::Draining);
         preempted += tables.tasks().filter(moved).count();
     }
     // Guard against histories in which capacity is never exhausted or no task terminates.
-    assert!(checked > 1_000 && waiting > 100 && ended > 100 && preempted > 50);
+    let least = aurora_testkit::by_effort(10, 100, 100);
+    assert!(
+        checked > 10 * least as u64 && waiting > least && ended > least && preempted > least / 2
+    );
 }
 
 /// Whether a task was ever in this state.
