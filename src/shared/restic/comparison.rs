@@ -5,13 +5,15 @@
 use crate::snapshot::CONFIRMS_TAG;
 use crate::{Error, Restic, Snapshot};
 use serde::Deserialize;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::PathBuf;
 
-/// A line of `restic diff --json`. The last line has statistics instead of a path.
+/// A line of `restic diff --json` or `restic ls --json`. The lines without a path are about the whole snapshot.
 #[derive(Deserialize)]
-struct Difference {
+struct Line {
     path: Option<String>,
+    size: Option<u64>,
 }
 
 impl Restic {
@@ -22,8 +24,6 @@ impl Restic {
     ///
     /// Restic has failed.
     pub fn differences(&self, old: &Snapshot, new: &Snapshot) -> Result<Vec<String>, Error> {
-        let mut output = Vec::new();
-        let mut paths = Vec::new();
         let arguments = [
             "diff",
             "--json",
@@ -32,11 +32,26 @@ impl Restic {
             &old.id,
             &new.id,
         ];
-        self.run(&arguments, &mut output)?;
-        for line in serde_json::Deserializer::from_slice(&output).into_iter::<Difference>() {
-            paths.extend(line.map_err(io::Error::from)?.path);
-        }
-        Ok(paths)
+        let lines = self.json_lines(&arguments)?;
+        Ok(lines.into_iter().filter_map(|it| it.path).collect())
+    }
+
+    /// Returns the size of each regular file in a snapshot. Writes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Restic has failed.
+    pub fn file_sizes(&self, snapshot: &Snapshot) -> Result<BTreeMap<PathBuf, u64>, Error> {
+        let lines = self.json_lines(&["ls", "--json", "--no-lock", &snapshot.id])?;
+        let file = |line: Line| Some((line.path?.into(), line.size?));
+        Ok(lines.into_iter().filter_map(file).collect())
+    }
+
+    fn json_lines(&self, arguments: &[&str]) -> Result<Vec<Line>, Error> {
+        let mut output = Vec::new();
+        self.run(arguments, &mut output)?;
+        let lines = serde_json::Deserializer::from_slice(&output).into_iter();
+        Ok(lines.collect::<Result<_, _>>().map_err(io::Error::from)?)
     }
 
     /// Makes later listings show a snapshot as [confirmed](Snapshot::is_confirmed). `options` must give the record the

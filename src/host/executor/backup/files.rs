@@ -2,9 +2,11 @@
 //!
 //! SQLite databases are copied first, and the snapshot has those copies in [`DATABASES_DIRECTORY`] instead of the
 //! originals. Restic then reads the other files at least twice. A pass is consistent if none of the files that were
-//! there from the start has changed since the pass before, and none that a database may refer to is gone.
+//! there from the start has changed since the pass before, except by growing, and none that a database may refer to is
+//! gone.
 
 use super::copies::PREVIOUS_TREE;
+use super::prefixes::Prefixes;
 use super::sqlite::Copier;
 use super::survey::Survey;
 use super::{DATABASES_DIRECTORY, SCRATCH_DIRECTORY, Subject, say, sqlite};
@@ -96,6 +98,7 @@ impl<'a> Passes<'a> {
     fn repeat_until_good(&mut self) -> Result<Saved, Error> {
         let allows_changes = self.subject.backup.allows_changes;
         let mut start = self.copy_databases()?;
+        let began = start.survey.started_at;
         let mut previous = self.run_backup_pass(&start, &[])?;
         let mut superseded = Vec::new();
         let mut is_good = false;
@@ -105,6 +108,13 @@ impl<'a> Passes<'a> {
             // A file that changed before the first pass read it is the same in both passes, but may be inconsistent
             // with the database copies.
             let is_stale = start.has_copies && !allows_changes && start.survey.is_outdated();
+            // ORDER: read these before the databases are copied, so that a file that is rewritten afterwards counts as
+            // changed.
+            let prefixes = if allows_changes {
+                Prefixes::default()
+            } else {
+                Prefixes::of(start.survey.changed_since(began))
+            };
             let mut earlier = None;
             if retry > 0 || is_stale {
                 earlier = Some(
@@ -121,6 +131,7 @@ impl<'a> Passes<'a> {
                 changed = self.find_changed_file(
                     earlier.as_ref().unwrap_or(files),
                     files,
+                    &prefixes,
                     [&previous, &next],
                 )?;
                 if changed.is_none() {
@@ -159,6 +170,7 @@ impl<'a> Passes<'a> {
         &self,
         earlier: &BTreeSet<PathBuf>,
         files: &BTreeSet<PathBuf>,
+        prefixes: &Prefixes,
         [old, new]: [&Snapshot; 2],
     ) -> Result<Option<PathBuf>, Error> {
         if let Some(removed) = files.iter().find(|it| it.symlink_metadata().is_err()) {
@@ -168,9 +180,17 @@ impl<'a> Passes<'a> {
         let comparable = |name: &str| name.replace(char::REPLACEMENT_CHARACTER, "");
         let differences = self.restic.differences(old, new)?;
         let differences = BTreeSet::from_iter(differences.iter().map(|it| comparable(it)));
-        let mut lasting = files.intersection(earlier);
-        let changed = lasting.find(|it| differences.contains(&comparable(&it.to_string_lossy())));
-        Ok(changed.cloned())
+        let mut changed = Vec::from_iter(files.intersection(earlier));
+        changed.retain(|it| differences.contains(&comparable(&it.to_string_lossy())));
+        if !changed.is_empty() && !prefixes.is_empty() {
+            let sizes = self.restic.file_sizes(new)?;
+            changed.retain(|path| {
+                !sizes
+                    .get(*path)
+                    .is_some_and(|&bytes| prefixes.has_only_grown(path, bytes))
+            });
+        }
+        Ok(changed.into_iter().next().cloned())
     }
 
     /// Replaces the copies of the databases, and the list of the files that restic leaves out.

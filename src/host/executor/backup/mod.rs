@@ -6,6 +6,7 @@
 mod command;
 mod copies;
 mod files;
+mod prefixes;
 mod repair;
 mod restore;
 mod save;

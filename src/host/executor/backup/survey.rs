@@ -21,7 +21,7 @@ pub(super) struct Survey {
     /// The paths of the SQLite databases.
     pub(super) databases: Vec<PathBuf>,
     pub(super) bytes: u64,
-    started_at: Timestamp,
+    pub(super) started_at: Timestamp,
 }
 
 impl Survey {
@@ -53,14 +53,18 @@ impl Survey {
 
     /// Whether one of the files was changed or removed since the listing began.
     pub(super) fn is_outdated(&self) -> bool {
-        let is_old = |found: Metadata| {
+        self.changed_since(self.started_at).next().is_some()
+    }
+
+    /// Returns the files that were changed or removed since `time`.
+    pub(super) fn changed_since(&self, time: Timestamp) -> impl Iterator<Item = &PathBuf> {
+        let is_old = move |found: Metadata| {
             let changed = Timestamp(found.ctime() * 1_000 + found.ctime_nsec() / 1_000_000);
-            changed + FILE_CLOCK_TICK < self.started_at
+            changed + FILE_CLOCK_TICK < time
         };
-        !self
-            .files
+        self.files
             .iter()
-            .all(|it| it.symlink_metadata().is_ok_and(is_old))
+            .filter(move |it| !it.symlink_metadata().is_ok_and(is_old))
     }
 }
 
