@@ -1,7 +1,7 @@
 //! Decides which requests count as evidence about a service, and how.
 //!
-//! A failure counts only if the same method and path have succeeded before. That leaves out scanners, crawlers and
-//! old bugs without knowing anything about them.
+//! A failure counts only if the same method, path and query have succeeded before. That leaves out scanners,
+//! crawlers and old bugs without knowing anything about them.
 
 use super::traffic::Traffic;
 use aurora_base::tagged_struct;
@@ -103,8 +103,8 @@ struct Slot {
 }
 
 impl KnownRequests {
-    /// Classifies a request, and remembers a success. `request` is the method and the path, and `waited` the time until
-    /// the response began.
+    /// Classifies a request, and remembers a success. `request` is the method and the target, and `waited` the time
+    /// until the response began.
     pub fn classify(&mut self, request: &[u8], end: RequestEnd, waited: Duration) -> Outcomes {
         let mut hasher = DefaultHasher::new();
         hasher.write(request);
