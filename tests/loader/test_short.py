@@ -114,7 +114,9 @@ class ShortForm(LoaderTest):
             self.assertFalse(exposed(edition, "command='a', expose=" + port).get("http"), port)
         self.assertEqual(exposed(3, "image='i', expose=Expose('http', 80)")["target"], 80)
         self.assertEqual(exposed(3, "image='i', expose=Expose('http', 80, target=81)")["target"], 81)
-        self.assertNotIn("target", exposed(3, "image='i', expose=Expose('http', 80, http=False)"))
+        self.assertEqual(exposed(3, "image='i', expose=Expose('redis', 6379)")["target"], 6379)
+        for fields in "command='a'", "command=['{{thermos.ports[db]}}']", "env={'A': '{{thermos.ports[db]}}'}":
+            self.assertNotIn("target", exposed(3, "image='i', expose=Expose('db', 80), " + fields))
         self.assertNotIn("target", exposed(2, "image='i', expose=Expose('http', 80)"))
 
     def test_edition_3_only_adds_defaults_to_edition_2(self) -> None:

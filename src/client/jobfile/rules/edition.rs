@@ -25,8 +25,8 @@ pub(super) struct Edition {
     pub(super) has_clean_workdir: bool,
     /// Whether `clean_upload`, and `gitignore` in `Files`, are on by default.
     pub(super) has_clean_upload: bool,
-    /// Whether `Expose('http', PORT)` gets the defaults of a bare port number.
-    pub(super) has_defaults_for_port_named_http: bool,
+    /// Whether `Expose(NAME, PORT)` gets the defaults of a bare port number.
+    pub(super) has_defaults_for_named_ports: bool,
     /// Whether `$NAME` in `env` and unused jobs cause a warning. Older files often have both on purpose.
     pub(super) warns_about_mistakes: bool,
 }
@@ -44,7 +44,7 @@ const EDITIONS: [Edition; 3] = [
         reserves_cpu: true,
         has_clean_workdir: false,
         has_clean_upload: false,
-        has_defaults_for_port_named_http: false,
+        has_defaults_for_named_ports: false,
         warns_about_mistakes: false,
     },
     Edition {
@@ -58,7 +58,7 @@ const EDITIONS: [Edition; 3] = [
         reserves_cpu: false,
         has_clean_workdir: false,
         has_clean_upload: false,
-        has_defaults_for_port_named_http: false,
+        has_defaults_for_named_ports: false,
         warns_about_mistakes: true,
     },
     Edition {
@@ -72,7 +72,7 @@ const EDITIONS: [Edition; 3] = [
         reserves_cpu: false,
         has_clean_workdir: true,
         has_clean_upload: true,
-        has_defaults_for_port_named_http: true,
+        has_defaults_for_named_ports: true,
         warns_about_mistakes: true,
     },
 ];

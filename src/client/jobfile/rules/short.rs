@@ -154,11 +154,12 @@ fn expand_items(job: &mut Value, edition: Edition) {
         *port = json!({"name": name, "port": port});
         apply_port_defaults(port, is_fixed, speaks_http);
     }
-    if edition.has_defaults_for_port_named_http {
-        for port in
-            struct_items(job, "expose").filter(|it| it["name"] == "http" && it["http"] != false)
-        {
-            apply_port_defaults(port, is_fixed, speaks_http);
+    if edition.has_defaults_for_named_ports {
+        let source = job.to_string();
+        for port in struct_items(job, "expose") {
+            let name = text(&port["name"]).unwrap_or_default();
+            let is_passed = source.contains(&format!("thermos.ports[{name}]"));
+            apply_port_defaults(port, is_fixed && !is_passed, speaks_http && name == "http");
         }
     }
 }
