@@ -103,6 +103,14 @@ fn only_batch_jobs_that_ran_after_the_backup_are_due() {
     );
     assert_eq!(tables(), "users 1");
     await_doctor(&world, "nobody/devel/app is due");
+    let other = "application = 'blog'
+jobs = [service(name='blog', command='exec sleep 600', data=Data('d', backup=backup))]";
+    deploy_source(&world, other);
+    run(&world, "data backup blog", 0);
+    let unrelated = run(&world, "data restore blog --yes", 0);
+    assert!(!unrelated.contains("devel/app"), "{unrelated}");
+    run(&world, "remove blog blog-backup-d --yes", 0);
+    run(&world, "data remove blog --yes", 0);
     run(&world, last.split_once("aurora ").unwrap().1, 0);
     assert_eq!(tables(), "orders users 1");
     assert!(!text(&world.client(&["doctor"])).contains("is due"));

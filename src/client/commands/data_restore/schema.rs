@@ -8,7 +8,7 @@ use aurora_model::{Backup, software};
 use aurora_thrift::api::{GetProblemsResult, JobState, Problem};
 use aurora_thrift::service::Request;
 
-/// What the scheduler notes about the roles and environments of some jobs.
+/// What the scheduler notes about the applications of some jobs.
 #[derive(Default)]
 pub(super) struct Notes<'a> {
     /// The batch jobs that have to run again.
@@ -24,12 +24,11 @@ struct Unfinished<'a> {
     note: Problem,
 }
 
-impl Unfinished<'_> {
-    fn concerns(&self, other: &Job) -> bool {
-        match self.job {
-            Some(job) => job.application() == other.application(),
-            None => other.is_beside(&self.key),
-        }
+/// Whether the job `key` may be in the application of `other`. That is known only if it has a `deployed` version.
+fn is_in_application_of(key: &ClusterJob, deployed: Option<&Job>, other: &Job) -> bool {
+    match deployed {
+        Some(job) => job.application() == other.application(),
+        None => other.is_beside(key),
     }
 }
 
@@ -46,6 +45,7 @@ impl<'a> Notes<'a> {
         let found: GetProblemsResult = session
             .query(cluster, &Request::GetProblems(Box::default()))?
             .unwrap_or_default();
+        let find = |key: &ClusterJob| deployed.iter().find(|it| it.key == *key);
         for note in found.notes {
             let is_due = match note.kind.as_deref() {
                 Some(Backup::DUE_NOTE) => true,
@@ -54,10 +54,12 @@ impl<'a> Notes<'a> {
             };
             let key: ClusterJob =
                 format!("{cluster}/{}", note.subject.as_deref().unwrap_or_default()).parse()?;
-            if !jobs.iter().any(|it| it.is_beside(&key)) {
+            let job = find(&key);
+            // A job from a file does not know its application.
+            let mut restored = jobs.iter().map(|&it| find(&it.key).unwrap_or(it));
+            if !restored.any(|it| is_in_application_of(&key, job, it)) {
                 continue;
             }
-            let job = deployed.iter().find(|it| it.key == key);
             if is_due {
                 notes.due.extend(job);
             } else {
@@ -93,7 +95,11 @@ impl<'a> Notes<'a> {
         let mut commands = Vec::new();
         for job in &self.due {
             // The migration of an unfinished deploy would break the services that it has not reached.
-            if !self.unfinished.iter().any(|it| it.concerns(job)) {
+            if !self
+                .unfinished
+                .iter()
+                .any(|it| is_in_application_of(&it.key, it.job, job))
+            {
                 commands.push(format!("  {}aurora start {}", sudo(), job.key));
             }
         }
