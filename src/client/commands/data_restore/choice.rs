@@ -17,7 +17,8 @@ fn whole_seconds(time_ms: i64) -> i64 {
     time_ms / 1_000
 }
 
-/// Assigns a round to the backups that have none, because they were started individually or by an older release.
+/// Assigns a round to the backups that have none, because they were started individually or by an older release. Each
+/// round gets the time of its last copy, so that it has nothing that was written much later, even after a retry.
 /// `directories` has the backups of each directory of an application.
 pub(super) fn assign_rounds<'c>(directories: impl Iterator<Item = &'c mut Vec<SavedCopy>>) {
     let mut all = Vec::new();
@@ -27,8 +28,10 @@ pub(super) fn assign_rounds<'c>(directories: impl Iterator<Item = &'c mut Vec<Sa
     all.sort_by_key(|(_, copy)| copy.time_ms);
     let mut rounds = Vec::<Vec<(usize, &mut SavedCopy)>>::new();
     let mut is_open = false;
+    let mut recorded = BTreeMap::<i64, Vec<_>>::new();
     for (index, copy) in all {
-        if copy.round_ms.is_some() {
+        if let Some(start) = copy.round_ms {
+            recorded.entry(start).or_default().push((index, copy));
             is_open = false;
             continue;
         }
@@ -44,9 +47,7 @@ pub(super) fn assign_rounds<'c>(directories: impl Iterator<Item = &'c mut Vec<Sa
         }
         is_open = true;
     }
-    for round in rounds {
-        // Use the time of the round's last copy. Passed to `--at`, an earlier time could select other copies when only
-        // some of the directories are restored.
+    for round in rounds.into_iter().chain(recorded.into_values()) {
         let last = round.iter().map(|it| it.1.time_ms).max();
         for (_, copy) in round {
             copy.round_ms = last;
@@ -203,6 +204,14 @@ mod tests {
     }
 
     #[test]
+    fn retried_round_is_not_restored_for_the_time_of_its_first_attempt() {
+        let mut directories = [vec![copy(10, Some(10), "own"), copy(900, Some(20), "own")]];
+        assert_eq!(chosen(&directories, Some(20)), [Some(10)]);
+        assign_rounds(directories.iter_mut());
+        assert_eq!(whole_seconds(round_time_ms(&directories[0][1])), 900);
+    }
+
+    #[test]
     fn printed_time_of_an_untagged_round_also_selects_one_directory_alone() {
         let mut directories = [0, 14].map(|delay| vec![copy(DAY + delay, None, "own")]);
         let later = directories[1].clone();
@@ -220,7 +229,7 @@ mod tests {
         assert_eq!(chosen(&directories, Some(10)), [Some(10), Some(21)]);
         assert_eq!(chosen(&directories, Some(30)), [Some(30), Some(21)]);
         assert_eq!(chosen(&directories, None), [Some(40), Some(21)]);
-        assert_eq!(chosen(&directories, Some(40)), [Some(40), Some(41)]);
+        assert_eq!(chosen(&directories, Some(41)), [Some(40), Some(41)]);
     }
 
     #[test]
@@ -234,7 +243,7 @@ mod tests {
         assert_eq!(chosen(&directories, Some(25)), [Some(21), Some(22)]);
         for start in [10, 20, 30] {
             assert_eq!(
-                chosen(&directories, Some(start)),
+                chosen(&directories, Some(start + 2)),
                 [Some(start + 1), Some(start + 2)]
             );
         }

@@ -29,9 +29,9 @@ pub(super) fn unambiguous_time(time_ms: i64, zone: &TimeZone) -> String {
 
 /// Describes the copies of one backup round. `copies` must not be empty.
 pub(super) fn round(session: &Session<'_, '_>, copies: &[&SavedCopy]) -> String {
-    let start = Timestamp(round_time_ms(copies[0]));
-    let at = unambiguous_time(start.as_ms(), &session.ctx.settings.zone);
-    let age = format::duration(session.ctx.time().wall().since(start));
+    let end = Timestamp(round_time_ms(copies[0]));
+    let at = unambiguous_time(end.as_ms(), &session.ctx.settings.zone);
+    let age = format::duration(session.ctx.time().wall().since(end));
     let size: Option<u64> = copies.iter().map(|it| it.size).sum();
     let size = size
         .map(|it| format!(", {}", format::bytes(it)))
@@ -40,7 +40,7 @@ pub(super) fn round(session: &Session<'_, '_>, copies: &[&SavedCopy]) -> String 
     let mut remarks = format!("snapshot {}", ids.join(", "));
     let distances = copies
         .iter()
-        .map(|it| Duration::from_millis(it.time_ms.abs_diff(start.as_ms())));
+        .map(|it| Duration::from_millis(it.time_ms.abs_diff(end.as_ms())));
     if let Some(distance) = distances.max().filter(|it| *it > LONG_ROUND_THRESHOLD) {
         remarks += &format!("; copied within {}", format::duration(distance));
     }
