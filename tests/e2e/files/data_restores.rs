@@ -593,7 +593,8 @@ fn postgres_is_restored_with_all_databases_and_from_the_dumps_of_earlier_recipes
     run(&world, "data restore app --yes", 0);
     sql(
         "CREATE USER reports PASSWORD 'r'; GRANT SELECT ON orders TO reports; CREATE DATABASE blog OWNER reports;\n\
-         \\c blog\nCREATE EXTENSION citext; CREATE TABLE posts AS SELECT 'Title'::citext AS title;",
+         \\c blog\nCREATE EXTENSION citext; CREATE TABLE posts AS SELECT 'Title'::citext AS title;\n\
+         ALTER DATABASE blog SET default_transaction_read_only = on;",
     );
     assert_has(&back_up(&world), &["Saved"]);
     // The dump has the earlier password.
