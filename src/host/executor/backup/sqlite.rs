@@ -1,8 +1,8 @@
 //! Copies an SQLite database that is in use. The backup cannot write to its directory.
 //!
-//! Under SQLite's shared lock, a database without a write-ahead log is complete and does not change, so its bytes are
-//! copied. A database with such a log needs SQLite's online backup. See <https://sqlite.org/backup.html> and
-//! <https://sqlite.org/lockingv3.html>.
+//! Between two writes, a database without a write-ahead log is complete, so its bytes are copied. If it is written too
+//! often for that, SQLite's shared lock makes the writers wait. A database with such a log needs SQLite's online
+//! backup. See <https://sqlite.org/backup.html> and <https://sqlite.org/lockingv3.html>.
 
 use super::survey::open;
 use aurora_base::clock;
@@ -10,17 +10,23 @@ use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc::{F_RDLCK, F_UNLCK, flock};
 use std::fs::{self, File, FileTimes};
-use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{MetadataExt, fchown};
+use std::io::{self, ErrorKind, Read, Seek};
+use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// The start and the length of the byte ranges that SQLite locks.
 const PENDING_LOCK: (i64, i64) = (1 << 30, 1);
 const RESERVED_LOCK: (i64, i64) = (PENDING_LOCK.0 + 1, 1);
 const SHARED_LOCK: (i64, i64) = (PENDING_LOCK.0 + 2, 510);
+/// The header ends here with the counter of commits. A database in WAL mode has another write version, and no counter.
+const HEADER_BYTES: usize = 28;
+const WRITE_VERSION_OFFSET: usize = 18;
+const JOURNAL_WRITE_VERSION: u8 = 1;
+/// How long to try without a lock, which fails the writes of a program that has no busy timeout.
+const UNLOCKED_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a database may stay locked.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(5);
@@ -99,9 +105,51 @@ fn has_hot_journal(file: &File, path: &Path) -> io::Result<bool> {
     {
         return Ok(false);
     }
-    let mut writer = byte_range_lock(F_RDLCK, RESERVED_LOCK);
+    Ok(!is_write_locked(file, RESERVED_LOCK)?)
+}
+
+/// Tests a byte range without locking it.
+fn is_write_locked(file: &File, bytes: (i64, i64)) -> io::Result<bool> {
+    let mut writer = byte_range_lock(F_RDLCK, bytes);
     fcntl(file, FcntlArg::F_OFD_GETLK(&mut writer))?;
-    Ok(i32::from(writer.l_type) == F_UNLCK)
+    Ok(i32::from(writer.l_type) != F_UNLCK)
+}
+
+/// Returns the header, which every commit changes, and the modification time, which a rollback changes too.
+fn version(file: &File) -> io::Result<([u8; HEADER_BYTES], SystemTime)> {
+    let mut header = [0; HEADER_BYTES];
+    file.read_exact_at(&mut header, 0)?;
+    Ok((header, file.metadata()?.modified()?))
+}
+
+/// Replaces the content of `copy`.
+fn copy_bytes(mut file: &File, mut copy: &File) -> io::Result<()> {
+    file.rewind()?;
+    copy.rewind()?;
+    copy.set_len(0)?;
+    io::copy(&mut file, &mut copy).map(drop)
+}
+
+/// Copies a database without a lock. Returns whether nothing was written meanwhile.
+fn copy_between_writes(file: &File, path: &Path, copy: &File) -> io::Result<bool> {
+    let deadline = clock::now() + UNLOCKED_TIMEOUT;
+    while clock::now() < deadline {
+        // ORDER: read the version outside both tests of the lock, so that a commit that overlaps the copy fails one of
+        // the three.
+        let before = version(file)?;
+        if before.0[WRITE_VERSION_OFFSET] != JOURNAL_WRITE_VERSION || has_hot_journal(file, path)? {
+            break;
+        }
+        if !is_write_locked(file, SHARED_LOCK)? {
+            copy_bytes(file, copy)?;
+            let is_complete = !is_write_locked(file, SHARED_LOCK)? && !has_hot_journal(file, path)?;
+            if is_complete && version(file)? == before {
+                return Ok(true);
+            }
+        }
+        thread::sleep(LOCK_RETRY_DELAY);
+    }
+    Ok(false)
 }
 
 pub(super) struct Copier<'a> {
@@ -153,9 +201,12 @@ impl<'a> Copier<'a> {
 
     /// Makes one attempt to copy the database to [`PARTIAL_COPY`].
     fn try_copy(&self, path: &Path) -> io::Result<()> {
-        let mut file = open(path)?;
+        let file = open(path)?;
         let log = with_suffix(path, "-wal");
-        let mut partial = File::create(self.scratch.join(PARTIAL_COPY))?;
+        let partial = File::create(self.scratch.join(PARTIAL_COPY))?;
+        if copy_between_writes(&file, path, &partial)? {
+            return Ok(());
+        }
         lock_shared(&file)?;
         // The lock prevents the removal of a write-ahead log. If no log exists after the copy, no write went through a
         // log.
@@ -166,7 +217,7 @@ impl<'a> Copier<'a> {
                 ));
             }
             let modified = file.metadata()?.modified()?;
-            io::copy(&mut file, &mut partial)?;
+            copy_bytes(&file, &partial)?;
             if !log.exists() {
                 if file.metadata()?.modified()? != modified {
                     return Err(io::Error::other(
@@ -175,8 +226,8 @@ impl<'a> Copier<'a> {
                 }
                 return Ok(());
             }
-            partial.set_len(0)?;
         }
+        partial.set_len(0)?;
         self.back_up_online(path)
     }
 
@@ -223,6 +274,42 @@ database.executescript('PRAGMA journal_mode = WAL; CREATE TABLE a AS SELECT 42')
 os._exit(0)";
     const READ: &str = "import sqlite3
 assert sqlite3.connect('copy').execute('SELECT * FROM a').fetchall() == [(42,)]";
+
+    /// Has no busy timeout, and writes until the file `stop` exists. Each commit changes both ends of the database.
+    const IMPATIENT_WRITER: &str = "import os, sqlite3, time
+database = sqlite3.connect('live', timeout=0, isolation_level=None)
+database.executescript('PRAGMA synchronous = OFF; CREATE TABLE a AS SELECT 0 AS n')
+database.executescript('CREATE TABLE filler AS SELECT zeroblob(2000000); CREATE TABLE b AS SELECT 0 AS n')
+print(flush=True)
+while not os.path.exists('stop'):
+    database.executescript('BEGIN; UPDATE a SET n = n + 1; UPDATE b SET n = n + 1; COMMIT')
+    time.sleep(0.01)";
+    const CHECK_COPIES: &str = "import glob, sqlite3
+for name in glob.glob('copy-*'):
+    assert sqlite3.connect(name).execute('SELECT a.n = b.n FROM a, b').fetchall() == [(1,)]";
+
+    #[test]
+    fn copy_fails_no_write_of_a_program_without_a_busy_timeout() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = scratch.path();
+        let python = |script| {
+            let mut command = Command::new("python3");
+            command.args(["-c", script]).current_dir(directory);
+            command.stdout(Stdio::piped()).spawn().unwrap()
+        };
+        let mut writer = python(IMPATIENT_WRITER);
+        let output = writer.stdout.as_mut().unwrap();
+        output.read_exact(&mut [0]).unwrap();
+        let copy = |number| {
+            let target = directory.join(format!("copy-{number}"));
+            Copier::new(directory).copy(&directory.join("live"), &target)
+        };
+        let copied = (0..50).try_for_each(copy);
+        fs::write(directory.join("stop"), "").unwrap();
+        assert!(writer.wait().unwrap().success());
+        copied.unwrap();
+        assert!(python(CHECK_COPIES).wait().unwrap().success());
+    }
 
     #[test]
     fn backup_falls_back_to_python_and_reports_a_missing_program() {
