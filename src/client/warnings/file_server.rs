@@ -1,6 +1,7 @@
 //! Warns if a public job serves its whole working directory, and the directory also holds secrets, data or logs.
 
 use super::Job;
+use aurora_model::workdir;
 
 /// File servers that serve the working directory, including hidden files, with their options for another directory.
 const FILE_SERVERS: [(&str, &[&str]); 4] = [
@@ -41,7 +42,7 @@ fn private_contents(job: &Job<'_>) -> Option<&'static str> {
     if runtime
         .secret_files
         .iter()
-        .any(|file| !file.path.starts_with('/'))
+        .any(|file| !file.path.starts_with('/') && workdir::below_home(&file.path).is_none())
     {
         return Some("its secret files");
     }

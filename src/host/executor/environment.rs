@@ -196,7 +196,11 @@ impl Environment {
         job.extend(self.path_with_build(&workdir, &home, user));
         job.extend_from_slice(&self.job);
         for file in &self.secret_files {
-            let path = workdir.join(&file.path).display().to_string();
+            let top = self.layout.path_seen_by_task(sandbox);
+            let path = top
+                .join(self.layout.resolved(&file.path))
+                .display()
+                .to_string();
             job.extend(file.variable.clone().map(|name| (name, path)));
         }
         if self.is_image_process {

@@ -83,6 +83,12 @@ impl SandboxLayout {
         }
     }
 
+    /// Like [`Self::resolve`], but returns one path, relative to the sandbox.
+    pub fn resolved(self, path: &str) -> PathBuf {
+        let (directory, rest) = self.resolve(path);
+        directory.join(rest)
+    }
+
     /// Like [`Self::resolve`], without access to `HOME`.
     pub fn base_directory_of(self, path: &str) -> &'static Path {
         let is_log = Path::new(path).starts_with(paths::LOGS);

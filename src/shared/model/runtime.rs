@@ -183,7 +183,7 @@ pub struct Burst {
 pub struct SecretFile {
     /// One of [`RuntimeConfig::named_secrets`].
     pub name: String,
-    /// Relative to the sandbox, or absolute in an image.
+    /// Relative to the working directory or to `~/`, or absolute in an image.
     pub path: String,
     /// The environment variable that gets the file's absolute path.
     pub variable: Option<String>,

@@ -81,6 +81,7 @@ fn working_directory_has_only_the_application() {
         "echo output; echo own > written; echo private > ~/note; rm -r old; exec sleep 600";
     let common = format!(
         "command='{command}', files=['.', Files('conf', to='etc/conf', render=True), Secret('key', file='key')],
+         env={{'OWN': Secret('key', file='~/own')}},
          health_check_config=HealthCheckConfig(initial_interval_secs=0, interval_secs=1, health_checker=
            HealthCheckerConfig(shell=ShellHealthChecker(shell_command='test -f page')))"
     );
@@ -90,9 +91,9 @@ fn working_directory_has_only_the_application() {
         ("isolate=False, build='true'", true),
     ] {
         deploy(&world, &format!("{common}, {fields}"));
-        let seen = inside(&world, 0, "echo $(ls -A; ls -A ~; cat etc/conf key)");
+        let seen = inside(&world, 0, "echo $(ls -A; ls -A ~; cat etc/conf key $OWN)");
         assert_eq!(
-            seen, "conf etc key page written note 0 valuevalue\n",
+            seen, "conf etc key page written note own 0 valuevaluevalue\n",
             "{fields}"
         );
         let path = inside(&world, 0, "pwd -P");

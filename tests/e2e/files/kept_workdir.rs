@@ -154,6 +154,7 @@ fn disposable_build_directories_templates_and_secrets_are_not_stored() {
         write(&world, ".auroraignore", "/conf");
         set_secret_in(&world, &key("key"), "hush");
         let common = "files=['.', Files('conf', render=True), Secret('key', file='keys/key')], disposable='modules',
+            env={'OWN': Secret('key', file='~/own')},
             build='mkdir -p modules empty/inner; cp lib/code modules; cp lib/code lib/built; cp lib/code ~/tool'";
         let jobs = format!(
             "web({KEPT}, {common}),
@@ -168,6 +169,8 @@ fn disposable_build_directories_templates_and_secrets_are_not_stored() {
         let expected =
             "2 2 2 own 0 hush hush /aurora-task/app/modules /aurora-task/app/conf/private";
         assert_eq!(words(&world, state), expected);
+        assert_eq!(words(&world, "cat $OWN ~/own"), "hushhush");
+        assert_eq!(fs::read(data_path(&world).join("home/own")).unwrap(), b"");
         run(&world, "cron start tick", 0);
         let app = data_path(&world).join("app");
         wait("the run", || {

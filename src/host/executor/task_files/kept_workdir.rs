@@ -77,13 +77,13 @@ fn task_paths(order: &Order, directory: &Path) -> io::Result<Vec<PathBuf>> {
             all.push(path);
         }
     }
-    let workdir = SandboxLayout::of(order).workdir("");
+    let layout = SandboxLayout::of(order);
     all.extend(
         order
             .runtime
             .secret_files
             .iter()
-            .map(|it| workdir.join(&it.path)),
+            .map(|it| layout.resolved(&it.path)),
     );
     Ok(all)
 }

@@ -186,7 +186,7 @@ impl Installer<'_> {
             if path.is_absolute() {
                 links.push((path.to_owned(), target));
             } else {
-                let link = SandboxLayout::of(order).workdir("").join(path);
+                let link = SandboxLayout::of(order).resolved(&secret.path);
                 self.link(&link, &target).map_err(named(path))?;
             }
         }

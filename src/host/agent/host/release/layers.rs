@@ -122,8 +122,12 @@ impl<'a> Layers<'a> {
         let runtime = &self.order.runtime;
         let workdir = self.layout.workdir("");
         let mut listing = self.merge(self.all())?;
-        let mut task_files =
-            Vec::from_iter(runtime.secret_files.iter().map(|it| workdir.join(&it.path)));
+        let mut task_files = Vec::from_iter(
+            runtime
+                .secret_files
+                .iter()
+                .map(|it| self.layout.resolved(&it.path)),
+        );
         for upload in runtime.files.iter().filter(|it| it.is_rendered) {
             let top = if upload.path == "." {
                 workdir.clone()
