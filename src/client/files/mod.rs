@@ -250,8 +250,8 @@ pub(crate) fn changes(
     ])
 }
 
-/// Returns a warning about the `deployed` files that still exist here, but that the job no longer uploads.
-pub(crate) fn newly_ignored_warning(
+/// Names the `deployed` files that still exist here, but that the job no longer uploads.
+pub(crate) fn newly_ignored(
     session: &mut Session<'_, '_>,
     job: &LoadedJob,
     deployed: &[String],
@@ -265,11 +265,7 @@ pub(crate) fn newly_ignored_warning(
     });
     removed.first()?;
     review::truncate_names(&mut removed);
-    Some(format!(
-        "these deployed files are no longer uploaded: {}. If the job needs one that Git ignores, name it or its \
-         directory, as in files=['.', 'dist'].",
-        removed.join(", ")
-    ))
+    Some(removed.join(", "))
 }
 
 /// Uploads the archives of a job that the scheduler does not have yet.

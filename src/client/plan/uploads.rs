@@ -14,19 +14,32 @@ pub(crate) fn check(session: &mut Session<'_, '_>, mut step: Step) -> Outcome<St
     session.archives.is_planned = true;
     if step.action.is_change() {
         step.warnings.extend(files::review(session, &step.job)?);
-        // A version with a clean working directory has been deployed with this edition before.
-        let current = step.versions.as_ref().and_then(current_version);
-        if step.job.job["clean_upload"] == true
-            && current.is_some_and(|it| !job_runtime(it).has_clean_workdir)
-        {
-            step.warnings.extend(files::newly_ignored_warning(
-                session,
-                &step.job,
-                &digests(current),
-            ));
-        }
+        step.warnings.extend(newly_ignored_warning(session, &step));
     }
     Ok(step)
+}
+
+/// Warns about files that leave the upload, where the user may not expect the job to lose them.
+fn newly_ignored_warning(session: &mut Session<'_, '_>, step: &Step) -> Option<String> {
+    let current = step.versions.as_ref().and_then(current_version)?;
+    // A version with a clean working directory has been deployed with this edition before.
+    let is_new_edition =
+        step.job.job["clean_upload"] == true && !job_runtime(current).has_clean_workdir;
+    let remedy = if is_new_edition {
+        "If the job needs one that Git ignores, name it or its directory, as in files=['.', 'dist'].".to_owned()
+    } else if step.runtime.kept_workdir()?.of.is_none() {
+        format!(
+            "The deploy deletes them from the working directory, unless the program has changed them. To keep them, \
+             copy them back afterwards: tar c PATH | aurora run {} -- tar x --skip-old-files",
+            step.key.job.name()
+        )
+    } else {
+        return None;
+    };
+    let names = files::newly_ignored(session, &step.job, &digests(Some(current)))?;
+    Some(format!(
+        "these deployed files are no longer uploaded: {names}. {remedy}"
+    ))
 }
 
 /// Prints the files that differ from each job's current version. Jobs with the same change share one list.

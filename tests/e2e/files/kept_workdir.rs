@@ -193,6 +193,28 @@ fn disposable_build_directories_templates_and_secrets_are_not_stored() {
 }
 
 #[test]
+fn plan_names_the_excluded_files_that_a_deploy_deletes() {
+    if !require_root() {
+        return;
+    }
+    let world = started("kept-excluded");
+    for name in ["code", "old", "media/photo"] {
+        write(&world, name, "1\n");
+    }
+    deploy(&world, KEPT);
+    fs::remove_file(world.path("app/old")).unwrap();
+    write(&world, ".auroraignore", "media");
+    let plan = deploy(&world, KEPT);
+    assert_has(
+        &plan,
+        &["no longer uploaded: media/photo. The deploy deletes"],
+    );
+    assert_eq!(words(&world, "ls"), "code");
+    write(&world, "code", "2\n");
+    assert!(!deploy(&world, KEPT).contains("no longer uploaded"));
+}
+
+#[test]
 fn files_in_a_directory_of_the_build_are_kept_and_taken_over() {
     if !require_root() {
         return;
