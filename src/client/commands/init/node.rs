@@ -15,6 +15,9 @@ const LOCK_FILES: [(&str, &str); 4] = [
     ("yarn", "yarn.lock"),
     ("pnpm", "pnpm-lock.yaml"),
 ];
+/// Node.js has no Corepack from version 25 on. The host's is preferred, because the latest needs a recent Node.js.
+const PROVIDE_COREPACK: &str = "PATH=$PATH:~/.corepack/node_modules/.bin; command -v corepack || \
+    (mkdir ~/.corepack && cd ~/.corepack && echo {} > package.json && npm install corepack)";
 /// Puts the pinned package manager in `PATH`, for scripts and tasks.
 const ENABLE: &str =
     "mkdir -p node_modules/.bin && corepack enable --install-directory node_modules/.bin";
@@ -130,8 +133,9 @@ fn add_install(project: &mut Project, json: &Value) -> &'static str {
         project.require_tool(manager);
         npm::add_install_steps(project, json, lock.map(|it| it.1));
     } else if pinned.is_some() {
-        project.require_tool("corepack");
-        let install = format!("corepack {manager} {arguments} && {ENABLE} {manager}");
+        project.require_tool("npm");
+        let install =
+            format!("{PROVIDE_COREPACK} && corepack {manager} {arguments} && {ENABLE} {manager}");
         project.step(Stage::Install, &install);
     } else {
         project.require_tool(manager);
