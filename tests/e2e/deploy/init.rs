@@ -530,6 +530,19 @@ fn init_finds_the_parts_of_a_repository() {
 }
 
 #[test]
+fn build_creates_the_env_file_that_node_requires() {
+    let scripts = |start| format!(r#"{{"scripts": {{"start": "node {start} a.js"}}}}"#);
+    let [required, optional] = ["--env-file=.env", "--env-file-if-exists=.env"].map(scripts);
+    check(
+        "init-env-file",
+        &[
+            (&[("package.json", &required)], &["touch .env'"]),
+            (&[("package.json", &optional)], &["!touch"]),
+        ],
+    );
+}
+
+#[test]
 fn init_finds_settings_factories_and_tool_versions() {
     let flask = ("requirements.txt", "flask");
     let django: Files<'_> = &[

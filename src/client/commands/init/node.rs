@@ -6,6 +6,7 @@ use super::version::{Pin, Runtime, TOOL_VERSIONS, tool_version};
 use super::{data, npm};
 use crate::args::default_file::is_file;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The package managers and their lock files, by precedence.
@@ -74,6 +75,7 @@ pub(super) fn add_build(project: &mut Project) -> Result<Option<Package>, String
         let caches = [".next/cache", ".next/server", ".next/standalone/.next"];
         project.disposable.extend(caches.map(str::to_owned));
     }
+    package.create_env_files(project);
     // Since version 7, no install script generates the client.
     if package.has_prisma() {
         project.step(Stage::Script, &package.program_command("prisma generate"));
@@ -145,6 +147,24 @@ fn add_install(project: &mut Project, json: &Value) -> &'static str {
 }
 
 impl Package {
+    /// Node.js exits if the file of `--env-file` is missing. Env files are not uploaded, and become secrets instead.
+    fn create_env_files(&self, project: &mut Project) {
+        let option = regex(r"--env-file[= ](?:\./)?(\.env[\w.-]*)(?:\s|$)");
+        let scripts = self.json["scripts"].as_object().into_iter().flatten();
+        let commands = project
+            .processes
+            .iter()
+            .flat_map(|it| it.command.as_deref());
+        let mut names = BTreeSet::new();
+        for command in scripts.filter_map(|it| it.1.as_str()).chain(commands) {
+            names.extend(option.captures_iter(command).map(|it| it[1].to_owned()));
+        }
+        if !names.is_empty() {
+            let names = Vec::from_iter(names).join(" ");
+            project.step(Stage::Script, &format!("touch {names}"));
+        }
+    }
+
     /// Adds the migration and the server, unless the project has them.
     pub(super) fn add_processes(&self, project: &mut Project) {
         let migration = ["db:migrate", "migrate"]
