@@ -175,9 +175,9 @@ pub enum EphemeralKind {
     Database,
     /// The directory of a database server.
     ServerDatabase,
-    /// A top-level directory without deployed files, or the outermost such directory in an image.
+    /// The outermost directory without deployed files.
     Directory,
-    /// The common parent of the written files in a top-level directory that also has deployed files.
+    /// The common parent of the files that were written beside deployed ones, in one top-level directory.
     MixedDirectory,
     File,
 }

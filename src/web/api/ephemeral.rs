@@ -276,7 +276,7 @@ fn download_advice(task: &ScheduledTask, ephemeral: &EphemeralPath) -> String {
     remedy
 }
 
-/// Whether the path is below a top-level directory that also has files of the release.
+/// Whether the path is in a directory that also has files of the release.
 fn is_in_release_directory(ephemeral: &EphemeralPath) -> bool {
     match ephemeral.kind {
         EphemeralKind::MixedDirectory => true,
@@ -305,15 +305,11 @@ fn suggested_data_field(
         } else {
             &link.path
         };
-        let top = directory.split('/').next()?;
         // A data directory at a path of the build would keep the old build's code forever.
-        if !found.build_directories.iter().any(|it| it == top) {
-            link.path = top.to_owned();
-        } else if directory != top {
-            link.path = directory.to_owned();
-        } else {
+        if found.build_directories.iter().any(|it| it == directory) {
             return None;
         }
+        link.path = directory.to_owned();
         link.is_file = false;
     } else if ephemeral.kind == EphemeralKind::File {
         // Programs other than SQLite often save a file by renaming a new file over it, which a data link does not
@@ -425,11 +421,11 @@ mod tests {
     }
 
     #[test]
-    fn top_level_directory_is_suggested_unless_it_belongs_to_the_build() {
+    fn own_directory_is_suggested_unless_it_belongs_to_the_build() {
         for (found, expected) in [
             (
                 (MixedDirectory, "static/uploads"),
-                "add Data('static', 'static') to",
+                "add Data('uploads', 'static/uploads') to",
             ),
             (
                 (File, "dist/uploads/a.jpg"),

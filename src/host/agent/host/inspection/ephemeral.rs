@@ -150,13 +150,6 @@ struct Listing {
 
 impl Search<'_> {
     fn run(mut self) -> SearchResult {
-        // In an image, the top-level directories belong to the operating system, so a suggested `Data` path must be
-        // deeper.
-        let depth_max = if self.top == Path::new("/") {
-            usize::MAX
-        } else {
-            1
-        };
         // Each directory is queued with its ancestor that has no deployed files, if any. A `Data` directory could
         // replace that ancestor.
         let mut pending = VecDeque::from([(PathBuf::new(), None)]);
@@ -173,11 +166,8 @@ impl Search<'_> {
                 self.add(EphemeralKind::ServerDatabase, &directory);
                 continue;
             }
-            let is_fresh = || {
-                (1..=depth_max).contains(&depth)
-                    && !listing.is_deployed
-                    && !self.is_in_lower_layer(&directory)
-            };
+            let is_fresh =
+                || depth > 0 && !listing.is_deployed && !self.is_in_lower_layer(&directory);
             let fresh = fresh.or_else(|| is_fresh().then(|| directory.clone()));
             let files = self.take_databases(listing.written);
             if let Some(file) = files
@@ -438,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn each_top_level_entry_is_reported_once() {
+    fn outermost_directories_without_deployed_files_are_reported() {
         for (deployed, written, expected) in [
             ("app.py", "media/2027/01/a.jpg", "media"),
             ("media/.gitkeep", "media/a/b.jpg", "media"),
@@ -450,7 +440,7 @@ mod tests {
             (
                 "static/css/a.css",
                 "static/uploads/a.jpg static/css/b.css",
-                "static",
+                "static/uploads static/css/b.css",
             ),
             ("img/logo.png", "img/a img/b img/c img/d", "img"),
             (
@@ -461,7 +451,7 @@ mod tests {
             (
                 "dist/a.js",
                 "dist/b.js dist/uploads/a.jpg",
-                "dist/uploads/a.jpg",
+                "dist/uploads",
             ),
             ("", "var/thumbnails/a.jpg", ""),
             (
