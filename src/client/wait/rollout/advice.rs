@@ -283,7 +283,8 @@ const RULES: &[Rule] = &[
         applies: |it| it.reports(failure_text::PORT_NOT_READY),
         remedy: "If the output shows an error, correct that. Otherwise make the server respond with status 200 at the \
                  checked path, without a login or redirect, or add such a path to the port's Expose, as in \
-                 Expose('http', 8000, check='/health').",
+                 Expose('http', 8000, check='/health'). For a slow start, set \
+                 health_check_config=HealthCheckConfig(ready_timeout_secs=300).",
     },
     Rule {
         applies: |it| it.kind == JobUpdateFailureCause::NotReady,
