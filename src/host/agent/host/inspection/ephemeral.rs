@@ -438,7 +438,7 @@ mod tests {
                 "static/uploads",
             ),
             (
-                "static/css/a.css",
+                "static/css/a.css static/logo.png",
                 "static/uploads/a.jpg static/css/b.css",
                 "static/uploads static/css/b.css",
             ),
@@ -448,11 +448,7 @@ mod tests {
                 "app/db.json state.json",
                 "app/db.json state.json",
             ),
-            (
-                "dist/a.js",
-                "dist/b.js dist/uploads/a.jpg",
-                "dist/uploads",
-            ),
+            ("dist/a.js", "dist/b.js dist/uploads/a.jpg", "dist/uploads"),
             ("", "var/thumbnails/a.jpg", ""),
             (
                 "",
