@@ -219,7 +219,8 @@ fn growing_log_does_not_make_a_backup_inconsistent() {
         return;
     }
     let world = with_wrapper("sqlite-log", RESTIC_AFTER_GROWTH);
-    let job = "command='cd $DATA; while date >> log; do touch alive; sleep 0.1; done', env={'DATA': '{{data[d]}}'}";
+    let job =
+        "command='cd $DATA; while date >> log; do sleep 0.1; done', env={'DATA': '{{data[d]}}'}";
     deploy(&world, job, "");
     inside(&world, 0, "echo mark >> log");
     run(&world, "data backup app", 0);

@@ -105,16 +105,16 @@ impl<'a> Passes<'a> {
         // Writes through a memory map need not change a file's times, so `--force` makes restic read the content again.
         let rereads = format!("--force={}", !allows_changes);
         for retry in 0..EXTRA_PASSES_MAX {
-            // A file that changed before the first pass read it is the same in both passes, but may be inconsistent
-            // with the database copies.
-            let is_stale = start.has_copies && !allows_changes && start.survey.is_outdated();
-            // ORDER: read these before the databases are copied, so that a file that is rewritten afterwards counts as
-            // changed.
+            // ORDER: read these before the databases are found current or are copied again, so that a file that is
+            // rewritten afterwards counts as changed.
             let prefixes = if allows_changes {
                 Prefixes::default()
             } else {
                 Prefixes::of(start.survey.changed_since(began))
             };
+            // A file that changed before the first pass read it is the same in both passes, but may be inconsistent
+            // with the database copies.
+            let is_stale = start.has_copies && !allows_changes && start.survey.is_outdated();
             let mut earlier = None;
             if retry > 0 || is_stale {
                 earlier = Some(
@@ -183,11 +183,12 @@ impl<'a> Passes<'a> {
         let mut changed = Vec::from_iter(files.intersection(earlier));
         changed.retain(|it| differences.contains(&comparable(&it.to_string_lossy())));
         if !changed.is_empty() && !prefixes.is_empty() {
-            let sizes = self.restic.file_sizes(new)?;
+            let sizes = [self.restic.file_sizes(old)?, self.restic.file_sizes(new)?];
             changed.retain(|path| {
-                !sizes
-                    .get(*path)
-                    .is_some_and(|&bytes| prefixes.has_only_grown(path, bytes))
+                let saved = sizes
+                    .each_ref()
+                    .map(|it| it.get(*path).copied().unwrap_or(0));
+                !prefixes.has_only_grown(path, saved)
             });
         }
         Ok(changed.into_iter().next().cloned())

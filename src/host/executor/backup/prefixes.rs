@@ -1,6 +1,6 @@
 //! Recognizes files that have only grown during a pass of a backup, such as logs.
 //!
-//! The copy of such a file has everything that was written before the pass, like the file itself after a power failure.
+//! The copy of such a file has everything that was written before the pass.
 
 use super::survey::open;
 use crc32c::Crc32cWriter;
@@ -43,13 +43,15 @@ impl Prefixes {
         self.0.is_empty()
     }
 
-    /// Whether a file still begins with its earlier content, and a copy of `saved_bytes` has all of that. A shorter
-    /// copy was made while the program was rewriting the file.
-    pub(super) fn has_only_grown(&self, path: &Path, saved_bytes: u64) -> bool {
+    /// Whether a file still begins with its earlier content. `old` and `new` are its sizes in the previous pass and in
+    /// this one.
+    pub(super) fn has_only_grown(&self, path: &Path, [old, new]: [u64; 2]) -> bool {
         let Some(&before) = self.0.get(path) else {
             return false;
         };
-        saved_bytes >= before.bytes && Prefix::read(path, before.bytes).is_ok_and(|it| it == before)
+        // A file that was empty or has shrunk may have been read while the program was rewriting it.
+        let has_not_shrunk = (old.max(1)..=new).contains(&before.bytes);
+        has_not_shrunk && Prefix::read(path, before.bytes).is_ok_and(|it| it == before)
     }
 }
 
@@ -65,16 +67,18 @@ mod tests {
         fs::write(&path, "[1]").unwrap();
         let prefixes = Prefixes::of([&path].into_iter());
         for (content, saved_bytes, expected) in [
-            ("[1]", 3, true),
-            ("[1][2]", 4, true),
-            ("[1][2]", 2, false),
-            ("[1,2]", 5, false),
-            ("[1", 3, false),
+            ("[1]", [3, 3], true),
+            ("[1][2]", [0, 4], true),
+            ("[1][2]", [1, 2], false),
+            ("[1][2]", [5, 6], false),
+            ("[1,2]", [3, 5], false),
+            ("[1", [3, 3], false),
         ] {
             fs::write(&path, content).unwrap();
             let found = prefixes.has_only_grown(&path, saved_bytes);
-            assert_eq!(found, expected, "{content} {saved_bytes}");
+            assert_eq!(found, expected, "{content} {saved_bytes:?}");
         }
-        assert!(!Prefixes::default().has_only_grown(&path, 9));
+        fs::write(&path, "").unwrap();
+        assert!(!Prefixes::of([&path].into_iter()).has_only_grown(&path, [0, 9]));
     }
 }
