@@ -132,18 +132,19 @@ fn copy_bytes(mut file: &File, mut copy: &File) -> io::Result<()> {
 
 /// Copies a database without a lock. Returns whether nothing was written meanwhile.
 fn copy_between_writes(file: &File, path: &Path, copy: &File) -> io::Result<bool> {
+    let is_complete =
+        || io::Result::Ok(!is_write_locked(file, SHARED_LOCK)? && !has_hot_journal(file, path)?);
     let deadline = clock::now() + UNLOCKED_TIMEOUT;
     while clock::now() < deadline {
         // ORDER: read the version outside both tests of the lock, so that a commit that overlaps the copy fails one of
         // the three.
         let before = version(file)?;
-        if before.0[WRITE_VERSION_OFFSET] != JOURNAL_WRITE_VERSION || has_hot_journal(file, path)? {
+        if before.0[WRITE_VERSION_OFFSET] != JOURNAL_WRITE_VERSION {
             break;
         }
-        if !is_write_locked(file, SHARED_LOCK)? {
+        if is_complete()? {
             copy_bytes(file, copy)?;
-            let is_complete = !is_write_locked(file, SHARED_LOCK)? && !has_hot_journal(file, path)?;
-            if is_complete && version(file)? == before {
+            if is_complete()? && version(file)? == before {
                 return Ok(true);
             }
         }
