@@ -59,7 +59,11 @@ pub(super) fn assign_rounds<'c>(directories: impl Iterator<Item = &'c mut Vec<Sa
 #[derive(Debug)]
 pub(super) enum RoundSelection {
     /// `--at` matches the time of this round, or of one of its copies.
-    Round { round_ms: i64, is_of_pinned: bool },
+    Round {
+        round_ms: i64,
+        is_of_pinned: bool,
+        at_secs: i64,
+    },
     /// The latest round, excluding the listed rounds, which were not complete at the time given with `--at`.
     Latest(BTreeSet<i64>),
 }
@@ -88,6 +92,7 @@ impl RoundSelection {
             Some(copy) => Self::Round {
                 round_ms: round_time_ms(copy),
                 is_of_pinned: copy.is_of_pinned,
+                at_secs: at,
             },
             None => {
                 let later = copies.iter().filter(|it| whole_seconds(it.time_ms) > at);
@@ -116,6 +121,7 @@ impl RoundSelection {
         if let Self::Round {
             round_ms,
             is_of_pinned,
+            at_secs,
         } = *self
         {
             let best = candidates.into_iter().max_by_key(|it| {
@@ -123,6 +129,7 @@ impl RoundSelection {
                     round_time_ms(it) == round_ms,
                     it.is_of_pinned == is_of_pinned,
                     is_good(it),
+                    whole_seconds(it.time_ms) == at_secs,
                     it.time_ms,
                 )
             });
@@ -207,6 +214,9 @@ mod tests {
     fn retried_round_is_not_restored_for_the_time_of_its_first_attempt() {
         let mut directories = [vec![copy(10, Some(10), "own"), copy(900, Some(20), "own")]];
         assert_eq!(chosen(&directories, Some(20)), [Some(10)]);
+        directories[0].insert(1, copy(21, Some(20), "own"));
+        assert_eq!(chosen(&directories, Some(21)), [Some(21)]);
+        assert_eq!(chosen(&directories, Some(900)), [Some(900)]);
         assign_rounds(directories.iter_mut());
         assert_eq!(whole_seconds(round_time_ms(&directories[0][1])), 900);
     }
