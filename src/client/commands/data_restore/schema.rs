@@ -32,6 +32,12 @@ fn is_in_application_of(key: &ClusterJob, deployed: Option<&Job>, other: &Job) -
     }
 }
 
+/// Replaces jobs with their deployed versions, because a job from a file does not know its application.
+fn as_deployed<'j>(jobs: &'j [&Job], deployed: &'j [Job]) -> impl Iterator<Item = &'j Job> {
+    jobs.iter()
+        .map(|&job| deployed.iter().find(|it| it.key == job.key).unwrap_or(job))
+}
+
 impl<'a> Notes<'a> {
     pub(super) fn read(
         session: &mut Session<'_, '_>,
@@ -45,7 +51,6 @@ impl<'a> Notes<'a> {
         let found: GetProblemsResult = session
             .query(cluster, &Request::GetProblems(Box::default()))?
             .unwrap_or_default();
-        let find = |key: &ClusterJob| deployed.iter().find(|it| it.key == *key);
         for note in found.notes {
             let is_due = match note.kind.as_deref() {
                 Some(Backup::DUE_NOTE) => true,
@@ -54,10 +59,8 @@ impl<'a> Notes<'a> {
             };
             let key: ClusterJob =
                 format!("{cluster}/{}", note.subject.as_deref().unwrap_or_default()).parse()?;
-            let job = find(&key);
-            // A job from a file does not know its application.
-            let mut restored = jobs.iter().map(|&it| find(&it.key).unwrap_or(it));
-            if !restored.any(|it| is_in_application_of(&key, job, it)) {
+            let job = deployed.iter().find(|it| it.key == key);
+            if !as_deployed(jobs, deployed).any(|it| is_in_application_of(&key, job, it)) {
                 continue;
             }
             if is_due {
@@ -123,8 +126,8 @@ impl<'a> Notes<'a> {
         session.ctx.report("unfinished", Vec::from_iter(unfinished));
     }
 
-    /// Names the other batch jobs beside `owners`. Their times say nothing about the data of another job or
-    /// environment, and are not recorded below feature level 8.
+    /// Names the other batch jobs in the applications of `owners`. Their times say nothing about the data of another
+    /// job or environment, and are not recorded below feature level 8.
     pub(super) fn report_other_batch_jobs(
         &self,
         session: &mut Session<'_, '_>,
@@ -136,8 +139,10 @@ impl<'a> Notes<'a> {
         let kept = deployed.iter().filter(|it| {
             it.state != Some(JobState::Killed) && !former_names.contains(&it.key.job.name())
         });
-        for Job { key, .. } in kept.filter(|it| !it.is_service && !it.is_cron) {
-            if owners.iter().any(|it| it.is_beside(key)) && self.due.iter().all(|it| it.key != *key)
+        for job in kept.filter(|it| !it.is_service && !it.is_cron) {
+            let key = &job.key;
+            if as_deployed(owners, deployed).any(|it| it.application() == job.application())
+                && self.due.iter().all(|it| it.key != *key)
             {
                 commands.push(format!("  aurora deploy --rerun {}", key.job.name()));
             }
