@@ -2,7 +2,7 @@
 
 use super::runtime::{ITEMS_MAX, PATH_BYTES_MAX, check_count, is_relative_path, quoted};
 use super::{Invalid, reject};
-use aurora_model::{ImageProcess, RuntimeConfig};
+use aurora_model::{ImageProcess, RuntimeConfig, workdir};
 use std::path::Path;
 
 /// Where the executor writes the output of processes.
@@ -25,7 +25,11 @@ pub(super) fn check(runtime: &RuntimeConfig) -> Result<(), Invalid> {
 
 fn check_links(runtime: &RuntimeConfig) -> Result<(), Invalid> {
     let mut taken = vec![LOGS_DIRECTORY];
-    taken.extend(runtime.secret_files.iter().map(|it| it.path.as_str()));
+    for file in &runtime.secret_files {
+        // Data appears in HOME too.
+        let in_home = workdir::below_home(&file.path).filter(|_| runtime.has_clean_workdir);
+        taken.push(in_home.unwrap_or(&file.path));
+    }
     let process = runtime.image_process.as_ref();
     let runs_elsewhere =
         process.is_some_and(|it| it.workdir.as_deref() != Some(ImageProcess::SANDBOX));
