@@ -254,7 +254,7 @@ impl BackupFault {
             Self::Command => "Its output has the reason.",
             Self::Changed => {
                 "The output names them. For PostgreSQL or MariaDB, set database=; for another server, dump=. For \
-                 files that do not depend on each other, such as caches, set allow_changes=True."
+                 files that do not depend on each other, such as logs, set allow_changes=True."
             }
         }
     }

@@ -5,9 +5,9 @@
 use crate::snapshot::CONFIRMS_TAG;
 use crate::{Error, Restic, Snapshot};
 use serde::Deserialize;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
-use std::path::PathBuf;
+use std::path::Path;
 
 /// A line of `restic diff --json` or `restic ls --json`. The lines without a path are about the whole snapshot.
 #[derive(Deserialize)]
@@ -36,15 +36,16 @@ impl Restic {
         Ok(lines.into_iter().filter_map(|it| it.path).collect())
     }
 
-    /// Returns the size of each regular file in a snapshot. Writes nothing.
+    /// Returns the size of a file in a snapshot, or 0 if it has no such file. Writes nothing.
     ///
     /// # Errors
     ///
     /// Restic has failed.
-    pub fn file_sizes(&self, snapshot: &Snapshot) -> Result<BTreeMap<PathBuf, u64>, Error> {
-        let lines = self.json_lines(&["ls", "--json", "--no-lock", &snapshot.id])?;
-        let file = |line: Line| Some((line.path?.into(), line.size?));
-        Ok(lines.into_iter().filter_map(file).collect())
+    pub fn file_size(&self, snapshot: &Snapshot, path: &Path) -> Result<u64, Error> {
+        let path = path.to_string_lossy();
+        let lines = self.json_lines(&["ls", "--json", "--no-lock", &snapshot.id, &path])?;
+        let file = lines.iter().find(|it| it.path.as_deref() == Some(&*path));
+        Ok(file.and_then(|it| it.size).unwrap_or(0))
     }
 
     fn json_lines(&self, arguments: &[&str]) -> Result<Vec<Line>, Error> {

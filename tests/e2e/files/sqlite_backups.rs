@@ -203,30 +203,32 @@ fn removed_file_makes_a_backup_inconsistent_and_the_command_fail() {
     );
 }
 
-/// Starts each pass only after the log has grown.
+/// Starts each pass only after a whole iteration of the application's loop.
 const RESTIC_AFTER_GROWTH: &str = r#"#!/bin/sh
 PATH=/usr/local/bin:/usr/bin:/bin
 if [ "$1 $3" = 'backup /aurora-data' ]; then
-    before=$(wc -c < $3/log)
-    while [ "$(wc -c < $3/log)" = "$before" ]; do sleep 0.05; done
+    before=$(wc -l < $3/log)
+    while [ $(wc -l < $3/log) -lt $((before + 2)) ]; do sleep 0.05; done
 fi
 exec restic "$@"
 "#;
 
 #[test]
-fn growing_log_does_not_make_a_backup_inconsistent() {
+fn only_one_file_may_grow_during_a_backup() {
     if !is_possible() {
         return;
     }
     let world = with_wrapper("sqlite-log", RESTIC_AFTER_GROWTH);
-    let job =
-        "command='cd $DATA; while date >> log; do sleep 0.1; done', env={'DATA': '{{data[d]}}'}";
+    let job = "command='cd $DATA; while date >> log; do test -f store && date >> store; sleep 0.1; done', \
+        env={'DATA': '{{data[d]}}'}";
     deploy(&world, job, "");
     inside(&world, 0, "echo mark >> log");
     run(&world, "data backup app", 0);
     inside(&world, 0, "rm log");
     run(&world, "data restore app --yes", 0);
     assert_eq!(inside(&world, 0, "grep mark log"), "mark");
+    inside(&world, 0, "touch store");
+    assert_has(&run(&world, "data backup app", 4), &["has no good copy"]);
 }
 
 /// Lets the application delete a row and its file after the database was copied, and before restic reads anything.

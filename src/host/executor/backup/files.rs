@@ -2,11 +2,11 @@
 //!
 //! SQLite databases are copied first, and the snapshot has those copies in [`DATABASES_DIRECTORY`] instead of the
 //! originals. Restic then reads the other files at least twice. A pass is consistent if none of the files that were
-//! there from the start has changed since the pass before, except by growing, and none that a database may refer to is
-//! gone.
+//! there from the start has changed since the pass before, and none that a database may refer to is gone. One file may
+//! have grown.
 
 use super::copies::PREVIOUS_TREE;
-use super::prefixes::Prefixes;
+use super::prefix::Prefix;
 use super::sqlite::Copier;
 use super::survey::Survey;
 use super::{DATABASES_DIRECTORY, SCRATCH_DIRECTORY, Subject, say, sqlite};
@@ -98,20 +98,13 @@ impl<'a> Passes<'a> {
     fn repeat_until_good(&mut self) -> Result<Saved, Error> {
         let allows_changes = self.subject.backup.allows_changes;
         let mut start = self.copy_databases()?;
-        let began = start.survey.started_at;
         let mut previous = self.run_backup_pass(&start, &[])?;
         let mut superseded = Vec::new();
         let mut is_good = false;
+        let mut prefix = None;
         // Writes through a memory map need not change a file's times, so `--force` makes restic read the content again.
         let rereads = format!("--force={}", !allows_changes);
         for retry in 0..EXTRA_PASSES_MAX {
-            // ORDER: read these before the databases are found current or are copied again, so that a file that is
-            // rewritten afterwards counts as changed.
-            let prefixes = if allows_changes {
-                Prefixes::default()
-            } else {
-                Prefixes::of(start.survey.changed_since(began))
-            };
             // A file that changed before the first pass read it is the same in both passes, but may be inconsistent
             // with the database copies.
             let is_stale = start.has_copies && !allows_changes && start.survey.is_outdated();
@@ -131,7 +124,7 @@ impl<'a> Passes<'a> {
                 changed = self.find_changed_file(
                     earlier.as_ref().unwrap_or(files),
                     files,
-                    &prefixes,
+                    prefix.as_ref(),
                     [&previous, &next],
                 )?;
                 if changed.is_none() {
@@ -145,6 +138,8 @@ impl<'a> Passes<'a> {
                         "Files changed during the copy, such as {:?}.",
                         self.relative(&path)
                     ));
+                    // ORDER: read this before the databases are copied again, so that a later rewrite is a change.
+                    prefix = Prefix::of(&path).ok();
                 }
                 _ => {
                     is_good = true;
@@ -170,7 +165,7 @@ impl<'a> Passes<'a> {
         &self,
         earlier: &BTreeSet<PathBuf>,
         files: &BTreeSet<PathBuf>,
-        prefixes: &Prefixes,
+        prefix: Option<&Prefix>,
         [old, new]: [&Snapshot; 2],
     ) -> Result<Option<PathBuf>, Error> {
         if let Some(removed) = files.iter().find(|it| it.symlink_metadata().is_err()) {
@@ -182,14 +177,14 @@ impl<'a> Passes<'a> {
         let differences = BTreeSet::from_iter(differences.iter().map(|it| comparable(it)));
         let mut changed = Vec::from_iter(files.intersection(earlier));
         changed.retain(|it| differences.contains(&comparable(&it.to_string_lossy())));
-        if !changed.is_empty() && !prefixes.is_empty() {
-            let sizes = [self.restic.file_sizes(old)?, self.restic.file_sizes(new)?];
-            changed.retain(|path| {
-                let saved = sizes
-                    .each_ref()
-                    .map(|it| it.get(*path).copied().unwrap_or(0));
-                !prefixes.has_only_grown(path, saved)
-            });
+        // Several growing files are read at different times, and one may be the index of another.
+        if let Some(prefix) = prefix
+            && changed == [&prefix.path]
+        {
+            let size = |snapshot| self.restic.file_size(snapshot, &prefix.path);
+            if prefix.has_only_grown([size(old)?, size(new)?]) {
+                return Ok(None);
+            }
         }
         Ok(changed.into_iter().next().cloned())
     }

@@ -6,7 +6,7 @@
 mod command;
 mod copies;
 mod files;
-mod prefixes;
+mod prefix;
 mod repair;
 mod restore;
 mod save;

@@ -21,7 +21,7 @@ pub(super) struct Survey {
     /// The paths of the SQLite databases.
     pub(super) databases: Vec<PathBuf>,
     pub(super) bytes: u64,
-    pub(super) started_at: Timestamp,
+    started_at: Timestamp,
 }
 
 impl Survey {
@@ -53,18 +53,14 @@ impl Survey {
 
     /// Whether one of the files was changed or removed since the listing began.
     pub(super) fn is_outdated(&self) -> bool {
-        self.changed_since(self.started_at).next().is_some()
-    }
-
-    /// Returns the files that were changed or removed since `time`.
-    pub(super) fn changed_since(&self, time: Timestamp) -> impl Iterator<Item = &PathBuf> {
-        let is_old = move |found: Metadata| {
+        let is_old = |found: Metadata| {
             let changed = Timestamp(found.ctime() * 1_000 + found.ctime_nsec() / 1_000_000);
-            changed + FILE_CLOCK_TICK < time
+            changed + FILE_CLOCK_TICK < self.started_at
         };
-        self.files
+        !self
+            .files
             .iter()
-            .filter(move |it| !it.symlink_metadata().is_ok_and(is_old))
+            .all(|it| it.symlink_metadata().is_ok_and(is_old))
     }
 }
 
