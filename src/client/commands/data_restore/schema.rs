@@ -141,7 +141,8 @@ impl<'a> Notes<'a> {
         });
         for job in kept.filter(|it| !it.is_service && !it.is_cron) {
             let key = &job.key;
-            if as_deployed(owners, deployed).any(|it| it.application() == job.application())
+            if as_deployed(owners, deployed)
+                .any(|it| it.application() == job.application() || job.uses_data_of(&it.key))
                 && self.due.iter().all(|it| it.key != *key)
             {
                 commands.push(format!("  aurora deploy --rerun {}", key.job.name()));
