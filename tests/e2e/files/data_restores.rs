@@ -594,6 +594,7 @@ fn postgres_is_restored_with_all_databases_and_from_the_dumps_of_earlier_recipes
     sql(
         "CREATE USER reports PASSWORD 'r'; GRANT SELECT ON orders TO reports; CREATE DATABASE blog OWNER reports;\n\
          \\c blog\nCREATE EXTENSION citext; CREATE TABLE posts AS SELECT 'Title'::citext AS title;\n\
+         CREATE EXTENSION pg_buffercache; ALTER DATABASE blog SET role = reports;\n\
          ALTER DATABASE blog SET default_transaction_read_only = on;",
     );
     assert_has(&back_up(&world), &["Saved"]);
@@ -602,7 +603,7 @@ fn postgres_is_restored_with_all_databases_and_from_the_dumps_of_earlier_recipes
     sql("DROP DATABASE blog;");
     run(&world, "data restore app --yes", 0);
     assert_eq!(
-        sql("\\c blog\nSELECT title FROM posts WHERE title = 'title';"),
+        sql("\\c blog\nSET role = none; SELECT title FROM posts WHERE title = 'title';"),
         "Title"
     );
     let as_reports = "PGPASSWORD=r psql -p $PORT -U reports -Atc 'SELECT item FROM orders' nobody";

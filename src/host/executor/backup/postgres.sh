@@ -76,7 +76,7 @@ restore() {
         *) fail 'This is no plain dump of PostgreSQL. Load it with the restore command that it was made for.' ;;
     esac
     # The dump applies the settings of a database before it loads the rows.
-    export PGOPTIONS="${PGOPTIONS:-} -c client_min_messages=warning -c default_transaction_read_only=off"
+    export PGOPTIONS="${PGOPTIONS:-} -c client_min_messages=warning -c default_transaction_read_only=off -c role=none"
     me=$(query 'SELECT quote_ident(user)')
     users=$(query "SELECT string_agg(quote_ident(rolname), '|') FROM pg_roles")
     # A template that an image has created could not be dropped.
