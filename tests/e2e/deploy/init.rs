@@ -532,12 +532,18 @@ fn init_finds_the_parts_of_a_repository() {
 #[test]
 fn build_creates_the_env_file_that_node_requires() {
     let scripts = |start| format!(r#"{{"scripts": {{"start": "node {start} a.js"}}}}"#);
-    let [required, optional] = ["--env-file=.env", "--env-file-if-exists=.env"].map(scripts);
+    let [required, optional, unread] = [
+        "--env-file=.env",
+        "--env-file-if-exists=.env",
+        "--env-file=.env.prod",
+    ]
+    .map(scripts);
     check(
         "init-env-file",
         &[
             (&[("package.json", &required)], &["touch .env'"]),
             (&[("package.json", &optional)], &["!touch"]),
+            (&[("package.json", &unread)], &["!touch"]),
         ],
     );
 }
