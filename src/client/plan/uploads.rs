@@ -26,13 +26,10 @@ fn newly_ignored_warning(session: &mut Session<'_, '_>, step: &Step) -> Option<S
     let is_new_edition =
         step.job.job["clean_upload"] == true && !job_runtime(current).has_clean_workdir;
     let remedy = if is_new_edition {
-        "If the job needs one that Git ignores, name it or its directory, as in files=['.', 'dist'].".to_owned()
+        "If the job needs one that Git ignores, name it or its directory, as in files=['.', 'dist']."
     } else if step.runtime.kept_workdir()?.of.is_none() {
-        format!(
-            "The deploy deletes them from the working directory, unless the program has changed them. To keep them, \
-             copy them back afterwards: tar c PATH | aurora run {} -- tar x --skip-old-files",
-            step.key.job.name()
-        )
+        "The deploy deletes them from the working directory, unless the program has changed them. To keep them, first \
+         read kept-directory.md in the manual."
     } else {
         return None;
     };
