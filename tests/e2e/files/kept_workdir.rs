@@ -235,6 +235,32 @@ fn visitors_do_not_wait_for_the_drain_of_an_event_stream() {
 }
 
 #[test]
+fn secret_that_would_miss_home_is_rejected() {
+    let world = started("kept-home");
+    write(&world, "conf", "{{secret[key]}}");
+    set_secret_in(&world, &key("key"), "hush");
+    for (fields, expected) in [
+        (
+            "files=[Files('conf', to='~/conf', render=True)]",
+            "cannot be put into HOME",
+        ),
+        (
+            "image='localhost:1/a', files=[Secret('key', file='~/key')]",
+            "has its own HOME",
+        ),
+        (
+            "data=Data('d', 'etc'), files=[Secret('key', file='~/etc/key')]",
+            "overlaps",
+        ),
+    ] {
+        assert_has(
+            &deploy_jobs(&world, 3, &format!("web({fields})"), 10),
+            &[expected],
+        );
+    }
+}
+
+#[test]
 fn plan_names_the_excluded_files_that_a_deploy_deletes() {
     if !require_root() {
         return;

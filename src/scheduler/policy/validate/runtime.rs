@@ -5,7 +5,7 @@ use crate::temporary::EXECUTOR;
 use aurora_model::job_data::JobData;
 use aurora_model::{
     Bundle, Constraint, ConstraintKind, Container, PartitionPolicy, RuntimeConfig, SlaPolicy,
-    TaskConfig, edge, is_identifier,
+    TaskConfig, edge, is_identifier, workdir,
 };
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -359,6 +359,34 @@ fn check_destinations(config: &TaskConfig) -> Result<(), Invalid> {
             continue;
         };
         return reject(format!("The secret file {} {problem}.", quoted(&file.path)));
+    }
+    check_home_destinations(config)
+}
+
+/// Rejects a path in `~/` whose secret would not be in the task's `HOME`.
+fn check_home_destinations(config: &TaskConfig) -> Result<(), Invalid> {
+    let runtime = &config.runtime;
+    let is_in_home = |path| runtime.has_clean_workdir && workdir::below_home(path).is_some();
+    if let Some(template) = runtime
+        .files
+        .iter()
+        .find(|it| it.is_rendered && is_in_home(&it.path))
+    {
+        return reject(format!(
+            "The template {} cannot be put into HOME. Give it a path in the working directory, outside any that the \
+             program serves.",
+            quoted(&template.path)
+        ));
+    }
+    let has_own_home = config.container.has_image() && !runtime.has_build_steps();
+    let mut files = runtime.secret_files.iter();
+    if let Some(file) =
+        files.find(|it| has_own_home && it.variable.is_none() && is_in_home(&it.path))
+    {
+        return reject(format!(
+            "The secret file {} needs an absolute path, such as /root/NAME, because the image has its own HOME.",
+            quoted(&file.path)
+        ));
     }
     Ok(())
 }
