@@ -59,7 +59,7 @@ pub struct Tracker {
     request_bytes: usize,
     /// The responses so far, for the caller to take.
     pub answered: Traffic,
-    /// The method and the target of the latest request. Its query may have secrets.
+    /// The method and the path of the latest request, without its query.
     pub request: Vec<u8>,
     /// The status of the latest response.
     pub status: u16,
@@ -145,8 +145,9 @@ impl Tracker {
                 return Err(Opaque);
             }
             self.methods = self.methods.max(MethodKind::of(method));
+            let path = head.path.unwrap_or_default().split(['?', '#']).next();
             self.request.clear();
-            for part in [method, " ", head.path.unwrap_or_default()] {
+            for part in [method, " ", path.unwrap_or_default()] {
                 let length = part.len().min(REQUEST_BYTES_MAX - self.request.len());
                 self.request.extend_from_slice(&part.as_bytes()[..length]);
             }

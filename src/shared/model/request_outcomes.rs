@@ -1,7 +1,7 @@
 //! Decides which requests count as evidence about a service, and how.
 //!
-//! A failure counts only if the same method, path and query have succeeded before. That leaves out scanners,
-//! crawlers and old bugs without knowing anything about them.
+//! A failure counts only if the same method and path have succeeded before. That leaves out scanners, crawlers and
+//! old bugs without knowing anything about them.
 
 use super::traffic::Traffic;
 use aurora_base::tagged_struct;
@@ -11,8 +11,6 @@ use std::time::Duration;
 
 /// The number of distinct requests that a host remembers for one port.
 const KNOWN_MAX: usize = 4_096;
-/// Requests with a query have this many slots of their own, so that unique queries do not displace the pages.
-const QUERIES_MAX: usize = 1_024;
 /// The home page always counts, even without an earlier success, so that a site that breaks after a reboot is detected.
 const HOME_PAGE: &[u8] = b"GET /";
 
@@ -105,17 +103,13 @@ struct Slot {
 }
 
 impl KnownRequests {
-    /// Classifies a request, and remembers a success. `request` is the method and the target, and `waited` the time
-    /// until the response began.
+    /// Classifies a request, and remembers a success. `request` is the method and the path, and `waited` the time until
+    /// the response began.
     pub fn classify(&mut self, request: &[u8], end: RequestEnd, waited: Duration) -> Outcomes {
         let mut hasher = DefaultHasher::new();
         hasher.write(request);
         let hash = hasher.finish();
-        let index = if request.contains(&b'?') {
-            KNOWN_MAX + hash as usize % QUERIES_MAX
-        } else {
-            hash as usize % KNOWN_MAX
-        };
+        let index = hash as usize % KNOWN_MAX;
         let fingerprint = ((hash >> 32) as u32).max(1);
         let slot = self.slots.get_mut(index);
         let known = slot.filter(|it| it.fingerprint == fingerprint);
@@ -123,7 +117,7 @@ impl KnownRequests {
         match end {
             RequestEnd::Response(..400) => {
                 let earlier = known.map_or(0, |it| it.slow_successes);
-                self.slots.resize(KNOWN_MAX + QUERIES_MAX, Slot::default());
+                self.slots.resize(KNOWN_MAX, Slot::default());
                 self.slots[index] = Slot {
                     fingerprint,
                     slow_successes: earlier << 1 | u8::from(waited >= Traffic::DELAY),
@@ -205,18 +199,6 @@ mod tests {
                 Duration::ZERO,
             );
         }
-        assert_eq!(known.slots.len(), KNOWN_MAX + QUERIES_MAX);
-    }
-
-    #[test]
-    fn unique_queries_do_not_displace_a_page() {
-        let mut known = KnownRequests::default();
-        known.classify(b"GET /a", Response(200), Duration::ZERO);
-        for number in 0..20 * KNOWN_MAX {
-            let request = format!("GET /a?{number}");
-            known.classify(request.as_bytes(), Response(200), Duration::ZERO);
-        }
-        let outcomes = known.classify(b"GET /a", Response(500), Duration::ZERO);
-        assert_eq!(outcomes.errors, 1);
+        assert_eq!(known.slots.len(), KNOWN_MAX);
     }
 }

@@ -208,10 +208,9 @@ impl RequestExample {
             RequestEnd::Closed => (Symptom::Unanswered, 0),
             RequestEnd::GivenUp => (Symptom::Delayed, 0),
         };
-        let without_query = request.split(|it| b"?#".contains(it)).next();
         Self {
             symptom,
-            request: String::from_utf8_lossy(without_query.unwrap_or_default()).into_owned(),
+            request: String::from_utf8_lossy(request).into_owned(),
             status,
             count: 1,
         }

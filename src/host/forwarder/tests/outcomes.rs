@@ -25,9 +25,11 @@ fn response_succeeds_only_with_its_whole_body() {
             &["HTTP/1.1 200 OK\r\n\r\nends with the connection"],
         ),
         ("/events", &[EVENTS]),
-        ("/page", &["HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\no"]),
-        ("/page", &[CHUNKED]),
-        ("/page?junk", &[CHUNKED]),
+        (
+            "/page?a",
+            &["HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\no"],
+        ),
+        ("/page?b", &[CHUNKED]),
         ("/new", &[CHUNKED]),
         ("/wp-login.php", &["HTTP/1.0 404 X\r\n\r\n"]),
         ("/page", &["HTTP/1.0 500 X\r\nContent-Length: 2\r\n\r\no"]),
@@ -56,10 +58,10 @@ fn response_succeeds_only_with_its_whole_body() {
         succeeded: 4,
         errors: 1,
         broken: 2,
-        unknown_failures: 2,
+        unknown_failures: 1,
         ..Outcomes::default()
     };
-    assert_eq!((total.outcomes(), total.truncated), (expected, 4));
+    assert_eq!((total.outcomes(), total.truncated), (expected, 3));
     let shown = Vec::from_iter(
         examples
             .iter()
@@ -68,7 +70,7 @@ fn response_succeeds_only_with_its_whole_body() {
     assert_eq!(
         shown,
         [
-            ("GET /page", 200, 3),
+            ("GET /page", 200, 2),
             ("GET /new", 200, 1),
             ("GET /page", 500, 1)
         ]
