@@ -5,11 +5,9 @@ use super::data_backups::{is_possible, with_repository};
 use crate::deploy::build_steps::{Mount, inside, write};
 use crate::deploy::plans::{assert_has, await_agent, key, run, started};
 use crate::images::image_jobs::set_secret_in;
-use aurora_harness::world::{World, free_port, role, text, wait};
+use aurora_harness::world::{World, role, text, wait};
 use aurora_testkit::require_root;
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::PathBuf;
 
 const KEPT: &str = "data=Data('site', '.')";
@@ -192,46 +190,6 @@ fn disposable_build_directories_templates_and_secrets_are_not_stored() {
             "hush 2"
         );
     }
-}
-
-/// Records whether its event stream is still open when the stop signal arrives.
-const STREAM_SERVER: &str = r"
-import os, select, signal, socket
-def stop(*_):
-    with open('stream', 'w') as file:
-        file.write('closed' if select.select(streams, [], [], 0)[0] else 'open')
-    os._exit(0)
-signal.signal(signal.SIGTERM, stop)
-server, streams = socket.create_server(('127.0.0.1', int(os.environ['PORT']))), []
-while True:
-    client = server.accept()[0]
-    request = client.recv(4096)
-    if b'/events' in request:
-        client.sendall(b'HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n')
-        streams.append(client)
-        continue
-    if request:
-        client.sendall(b'HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n')
-    client.close()
-";
-
-#[test]
-fn visitors_do_not_wait_for_the_drain_of_an_event_stream() {
-    if !require_root() {
-        return;
-    }
-    let world = started("kept-stream");
-    let port = free_port();
-    write(&world, "server.py", STREAM_SERVER);
-    let fields = format!("{KEPT}, expose={port}, command='exec python3 server.py'");
-    deploy(&world, &fields);
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    let request = b"GET /events HTTP/1.1\r\nHost: localhost\r\n\r\n";
-    stream.write_all(request).unwrap();
-    stream.read_exact(&mut [0]).unwrap();
-    write(&world, "code", "2");
-    deploy(&world, &fields);
-    assert_eq!(words(&world, "cat stream"), "closed");
 }
 
 #[test]

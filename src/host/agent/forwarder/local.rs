@@ -51,13 +51,10 @@ pub(super) fn stops(table: &RouteTable, tasks: &Tasks) -> Vec<Stop> {
         };
         for (exposed, _) in &task.ports {
             if mode == StopMode::CloseConnections || exposed.may_finish_transfers() {
-                let skips_drain = mode == StopMode::CloseConnections
-                    && task.closes_streams_early
-                    && exposed.may_finish_transfers();
                 stops.push(Stop {
                     task: id.clone(),
                     port: exposed.port,
-                    drain_secs: if skips_drain { 0 } else { exposed.drain_secs },
+                    drain_secs: exposed.drain_secs,
                     mode,
                 });
             }
@@ -200,7 +197,6 @@ impl Networks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_model::ExposedPort;
     use aurora_protocol::routes::KeptPort;
 
     #[test]
@@ -224,6 +220,7 @@ mod tests {
             assert_eq!(held.contains_key(&5432), is_held);
         }
     }
+    use aurora_model::ExposedPort;
 
     #[test]
     fn target_of_a_run_does_not_open_the_assigned_port_of_another_task() {

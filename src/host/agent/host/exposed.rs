@@ -34,9 +34,6 @@ pub(crate) struct ExposedTask {
     /// The task's ports whose readiness probe has succeeded on `::1`.
     pub(crate) ipv6_ports: Vec<u16>,
     pub(crate) probe_result: Option<ProbeResult>,
-    /// Whether visitors would wait for its streams to end, because its data keeps the next task from starting. Older
-    /// editions keep their drain.
-    pub(crate) closes_streams_early: bool,
     pub(crate) is_private: bool,
     /// Whether it runs in an image without an engine.
     pub(crate) has_own_image: bool,
@@ -76,7 +73,6 @@ impl ExposedTasks {
             targets: order.runtime.job_targets(),
             role: order.role.clone(),
             uid: order.identity.uid,
-            closes_streams_early: order.runtime.has_clean_workdir && !order.runtime.data.is_empty(),
             is_private: order.runtime.has_private_network(),
             has_own_image: order.container.has_image() && !order.container.is_docker(),
             directory: directory.path().to_owned(),
