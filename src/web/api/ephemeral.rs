@@ -219,7 +219,8 @@ fn persistence_advice(
         ));
     }
     let mut way = steps.join(", ")
-        + ", and share that with any migration or worker; data.md in the manual has the steps";
+        + ". Declare it in this job, without of=, at the directory that has all such files; data.md in the manual has \
+           the steps";
     let mut suggested = outermost
         .iter()
         .zip(&suggestions)
