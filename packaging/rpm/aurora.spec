@@ -407,35 +407,25 @@ fi
 
 %changelog
 * Mon Jan 04 2027 The Aurora developers <aurora@aurora.invalid> - 0.9.0-1
-- Feature level 9. Read upgrade.md in the manual first.
-- Edition 3: logs and HOME are outside the working directory, which has a fixed
-  path. Uploads leave out what Git ignores, tasks share them, and an edit sends
-  only a part. Expose('http', PORT) expects HTTP.
+- Feature level 9. Read upgrade.md in the manual first: it lists every change
+  that an existing job file or script can notice.
+- Edition 3 keeps logs and HOME outside the working directory, leaves out what
+  Git ignores, and sends only a part of the files after an edit.
+- Data('site', '.') keeps a service's whole working directory, and aurora init
+  writes it for a project with one service. New data starts with the files of
+  the running service.
 - Backups copy SQLite databases consistently, and Backup(database=...) dumps
-  PostgreSQL and MariaDB. aurora data backup makes a round of backups, and a
-  restore brings back one round. A recovery waits for the services.
-- A deploy lets requests and TCP connections finish, and is not blamed for
-  maintenance or for failures that the old version had too.
-- A deploy prints most warnings about a job only when they are new. A note
-  about ports that are not HTTP replaces the guesses about passwords.
-- A GET whose worker has died is repeated once.
-- A staging file may name a production job that it does not change. A dry run
-  passes before its image is pushed.
-- Files other than databases outside a data directory are a note.
-- aurora task run never runs a command outside the sandbox.
-- The log can be on a dedicated disk, and -backup_interval may be below an hour.
-- aurora doctor reports a cluster in which no host can run a task.
-- A client that uses ZooKeeper prefers the local socket.
-- New installations serve only health checks to anonymous callers with a
-  public address. The setting allow_public_networks admits more.
+  PostgreSQL and MariaDB. aurora data backup saves an application now, and a
+  restore brings all its directories back to one point.
+- Only requests that have worked before count as failed, so bots cause fewer
+  alarms. aurora status lists the failing requests.
+- A deploy lets requests finish, watches each service before the next job, and
+  prints most warnings only once.
+- New installations close the web UI to anonymous callers on the internet.
 - Failed deploys and the edge's log no longer show the secrets of requests.
-- A program cannot replace the link to a single-file Data.
-- Plans point out committed files that are not uploaded, a renamed data
-  file, and a second copy of an application. aurora init writes the role.
-- A host offers the size of its disk, not its free space.
-- A worker that exits with 0 after ten seconds restarts at once.
-- aurora doctor reports a service whose program has been removed.
-- A job's last run does not expire, and removing a job deletes its builds.
+- aurora task run never runs a command outside the sandbox.
+- aurora doctor reports a cluster in which no host can run a task, and a service
+  whose program has been removed.
 
 * Sun Jan 03 2027 The Aurora developers <aurora@aurora.invalid> - 0.8.0-1
 - Feature level 8. Read upgrade.md in the manual first.
