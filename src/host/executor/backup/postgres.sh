@@ -45,6 +45,8 @@ connect() {
     image_user=${POSTGRES_USER:-$(cat "${POSTGRES_USER_FILE:-/dev/null}")}
     password=${POSTGRES_PASSWORD:-${POSTGRESQL_PASSWORD:-$(cat "${POSTGRES_PASSWORD_FILE:-/dev/null}")}}
     export PGPASSWORD="${PGPASSWORD:-${POSTGRESQL_POSTGRES_PASSWORD:-$password}}" PGCONNECT_TIMEOUT=20
+    # A database can make every session switch to a role that cannot read or create all of it.
+    export PGOPTIONS="${PGOPTIONS:-} -c role=none"
     unset PGHOSTADDR PGSERVICE
     for _ in $(seq 30); do
         directories=$(ready_directories "$1")
@@ -76,7 +78,7 @@ restore() {
         *) fail 'This is no plain dump of PostgreSQL. Load it with the restore command that it was made for.' ;;
     esac
     # The dump applies the settings of a database before it loads the rows.
-    export PGOPTIONS="${PGOPTIONS:-} -c client_min_messages=warning -c default_transaction_read_only=off -c role=none"
+    export PGOPTIONS="${PGOPTIONS:-} -c client_min_messages=warning -c default_transaction_read_only=off"
     me=$(query 'SELECT quote_ident(user)')
     users=$(query "SELECT string_agg(quote_ident(rolname), '|') FROM pg_roles")
     # A template that an image has created could not be dropped.
