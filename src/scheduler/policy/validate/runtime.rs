@@ -378,7 +378,7 @@ fn check_home_destinations(config: &TaskConfig) -> Result<(), Invalid> {
             quoted(&template.path)
         ));
     }
-    let has_own_home = config.container.has_image() && !runtime.has_build_steps();
+    let has_own_home = runtime.image_process.is_some() && !runtime.has_build_steps();
     let mut files = runtime.secret_files.iter();
     if let Some(file) =
         files.find(|it| has_own_home && it.variable.is_none() && is_in_home(&it.path))
