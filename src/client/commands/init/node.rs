@@ -147,8 +147,8 @@ fn add_install(project: &mut Project, json: &Value) -> &'static str {
 }
 
 impl Package {
-    /// Node.js exits if the file of `--env-file` is missing. The usual env files become secrets instead of being uploaded.
-    /// Any other file stays missing, so that the service does not start without its variables.
+    /// Node.js exits if the file of `--env-file` is missing. Secrets replace the usual env files. Any other stays
+    /// missing, so that the service does not start without its variables.
     fn create_env_files(&self, project: &mut Project) {
         let option =
             regex(r#"--env-file[= ]['"]?(?:\./)?(\.env(?:\.production)?(?:\.local)?)(?:['"\s]|$)"#);

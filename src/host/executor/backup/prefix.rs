@@ -1,6 +1,7 @@
 //! Recognizes a file that has only grown during a pass of a backup, such as a log.
 //!
-//! If no other file has changed, the pass has the state in which the directory was when that file was read.
+//! If no other file has changed, the pass has the state in which the directory was when that file was read, except that
+//! it may lack files that were added meanwhile.
 
 use super::survey::open;
 use crc32c::Crc32cWriter;
