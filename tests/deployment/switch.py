@@ -10,6 +10,7 @@ from load import PORT, load
 PUMA = {
     "Procfile": "web: puma --workers 2 --bind tcp://127.0.0.1:$PORT\n",
     "config.ru": """
+view_status = 200
 run lambda { |env|
   if env['HTTP_UPGRADE'] == 'websocket'
     socket = env['rack.hijack'].call
@@ -17,7 +18,7 @@ run lambda { |env|
     Thread.new { socket.each_line { socket.write("first\\n") } }
     [-1, {}, []]
   else
-    [env['PATH_INFO'] == '/broken' ? 500 : 200, {}, ['first']]
+    [env['PATH_INFO'] == '/view' ? view_status : 200, {}, ['first']]
   end
 }
 """,
@@ -90,16 +91,19 @@ def version_behind(stream):
 
 def open_websocket_delays_neither_the_switch_nor_the_way_back(cluster):
     """An instance waits two minutes for each connection, so one that is still open has not been waited for."""
-    patient = "s/http=True/&, drain_secs=120/; s/instances=3,/& update_config=UpdateConfig(watch_secs=600),/"
+    patient = "s/http=True/&, drain_secs=120/; s/switch=True/&, watch_secs=600/"
+    release = "s/first/second/; s/view_status = 200/view_status = 500/"
+    # Only a request that has succeeded before can fail.
+    assert replies(cluster, PORT, "/view") == {(200, "first")}
     old = open_websocket(cluster.hosts[0])
-    result = cluster.puma(f"sed -i '{patient}' ruby.aurora; sed -i s/first/second/ config.ru; aurora deploy --no-watch")
+    result = cluster.puma(f"sed -i '{patient}' ruby.aurora; sed -i '{release}' config.ru; aurora deploy --no-watch")
     assert result.returncode == 0, result
     wait_for("the switch", lambda: replies(cluster, PORT, "/") == {(200, "second")}, timeout=30)
     new = open_websocket(cluster.hosts[1])
     assert (version_behind(old), version_behind(new)) == ("first", "second")
 
     def has_gone_back():
-        replies(cluster, PORT, "/broken")
+        replies(cluster, PORT, "/view")
         return replies(cluster, PORT, "/") == {(200, "first")}
 
     wait_for("the way back", has_gone_back, timeout=30, interval=0.1)
@@ -111,7 +115,7 @@ def deploy_and_cut_off_a_host(cluster, edit, home, meanwhile):
     """Cuts off the host that is neither the leader nor the client once it serves `home`."""
     victim = next(it for it in cluster.hosts if it not in (cluster.leader(), cluster.project_host))
     # Leaves a slow machine time for the cut.
-    cluster.gunicorn("sed -i '/watch_secs/! s/instances=3,/& update_config=UpdateConfig(watch_secs=20),/' *.aurora")
+    cluster.gunicorn("sed -i '/watch_secs/! s/switch=True/&, watch_secs=20/' *.aurora")
     with ThreadPoolExecutor() as pool:
         deploy = pool.submit(cluster.gunicorn, f"sed -i {edit} app.py; aurora deploy --timeout 20s")
         wait_for("the switch", lambda: request(victim.address, PORT + 1, "/") == (200, home), interval=0.1)
