@@ -246,11 +246,8 @@ fn staging_gets_the_data_of_production_and_the_command_for_its_migration() {
     wait("the backup", || {
         run(&world, "data list", 0).contains(" ago")
     });
-    let output = run(
-        &world,
-        "data restore nobody/test/app --from=devel/app --yes",
-        0,
-    );
+    let restore = "data restore nobody/test/app --from=devel/app --yes";
+    let output = run(&world, restore, 0);
     assert_has(&output, &["aurora deploy --rerun app", " B, "]);
     run(
         &world,
@@ -263,6 +260,14 @@ fn staging_gets_the_data_of_production_and_the_command_for_its_migration() {
         0,
     );
     assert_has(&tables, &["orders", "users"]);
+
+    let other = "application = 'reports'
+base = base(environment='test', command='true')
+jobs = [base(name='views', data=Data('d', of='app')), base(name='unrelated')]";
+    deploy_source(&world, other);
+    let output = run(&world, restore, 0);
+    assert_has(&output, &["aurora deploy --rerun views"]);
+    assert!(!output.contains("unrelated"), "{output}");
 }
 
 #[test]
