@@ -40,8 +40,10 @@ fn deploy_and_save(old: &World) {
     );
     fs::write(old.path("jobs.aurora"), jobs).unwrap();
     wait("the agent", || old.path("agent/fence").exists());
-    // This also records the keys of all members.
-    succeed(old, "host rotate-keys");
+    // This also records the keys of all members. It is rejected while the agent is still registering.
+    wait("the rotation", || {
+        old.client(&["host", "rotate-keys"]).status.success()
+    });
     succeed(old, &format!("deploy --yes {dir}/jobs.aurora"));
     wait("the task", || copies(old).len() == 1);
     succeed(old, &format!("backup save {dir}/saved"));
