@@ -248,6 +248,8 @@ fn changed_secret_repeats_its_step() {
         build=['echo first >> {{dir}}/runs', Build('echo $TOKEN > token', env={'TOKEN': Secret('index')})]";
     for value in ["pear", "plum", "lime"] {
         if value == "lime" {
+            // After the removal, the agent may delete the first step's result at any time.
+            assert_eq!(runs(&world), "first");
             // The versions start again.
             run(&world, "remove web --yes", 0);
             run(&world, "secret remove local/nobody/devel/index", 0);
@@ -259,7 +261,6 @@ fn changed_secret_repeats_its_step() {
             format!("{value}\n{value}")
         );
     }
-    assert_eq!(runs(&world), "first");
 }
 
 #[test]
