@@ -1,6 +1,7 @@
 //! A restore onto a new log, while the cluster of the backup is running or before it returns.
 
 use super::failover::Ensemble;
+use crate::hosts::commands::wait_for;
 use aurora_harness::world::{World, role, text, wait};
 use serde_json::json;
 use std::fs;
@@ -39,11 +40,9 @@ fn deploy_and_save(old: &World) {
          Job(name='nightly', command='true', cron_schedule='0 3 1 1 *', **key)]\n"
     );
     fs::write(old.path("jobs.aurora"), jobs).unwrap();
-    wait("the agent", || old.path("agent/fence").exists());
-    // This also records the keys of all members. It is rejected while the agent is still registering.
-    wait("the rotation", || {
-        old.client(&["host", "rotate-keys"]).status.success()
-    });
+    wait_for(old, "127.0.0.1", "/agent/connected", &true.into());
+    // This also records the keys of all members.
+    succeed(old, "host rotate-keys");
     succeed(old, &format!("deploy --yes {dir}/jobs.aurora"));
     wait("the task", || copies(old).len() == 1);
     succeed(old, &format!("backup save {dir}/saved"));
