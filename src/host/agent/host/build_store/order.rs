@@ -326,7 +326,7 @@ pub(in crate::host) fn derive(parent: &Order, build: &Build, key: &str, sandbox:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_model::SecretRef;
+    use aurora_model::{SecretRef, SecretValue};
 
     fn key(change: impl FnOnce(&mut Order, &mut Build)) -> String {
         let (mut order, mut build) = (Order::default(), Build::default());
@@ -360,6 +360,22 @@ mod tests {
             })
         };
         assert_ne!(with_secret("prod"), with_secret("staging"));
+    }
+
+    #[test]
+    fn shared_key_differs_for_another_value_of_the_same_version() {
+        let (mut order, mut step) = (Order::default(), Build::default());
+        order.runtime.named_secrets.push(SecretRef {
+            name: "index".into(),
+            version: 1,
+        });
+        step.env.insert("TOKEN".into(), "{{secret[index]}}".into());
+        let with_value = |value: &str| {
+            let values = [("secret[index]".to_owned(), SecretValue(value.into()))];
+            shared_key(&order, &step, "step", &Secrets(values.into())).unwrap()
+        };
+        assert_eq!(with_value("pear"), with_value("pear"));
+        assert_ne!(with_value("pear"), with_value("lime"));
     }
 
     #[test]
