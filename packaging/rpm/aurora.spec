@@ -407,12 +407,12 @@ fi
 
 %changelog
 * Mon Jan 04 2027 The Aurora developers <aurora@aurora.invalid> - 0.9.0-1
-- Feature level 9. Read upgrade.md in the manual first: it lists every change
+- Feature level 9. Read upgrade.md in the manual first: it lists the changes
   that an existing job file or script can notice.
 - Edition 3 keeps logs and HOME outside the working directory, leaves out what
   Git ignores, and sends only a part of the files after an edit.
 - Data('site', '.') keeps a service's whole working directory, and aurora init
-  writes it for a project with one service. New data starts with the files of
+  writes it for most single services. New data starts with the files of
   the running service.
 - Backups copy SQLite databases consistently, and Backup(database=...) dumps
   PostgreSQL and MariaDB. aurora data backup saves an application now, and a
