@@ -12,10 +12,11 @@ use chrono_tz::Tz;
 use croner::parser::{CronParser, Seconds};
 use std::collections::BTreeSet;
 
-const SCHEDULES: [&str; 12] = [
+const SCHEDULES: [&str; 13] = [
     "* * * * *",
     "*/20 * * * *",
     "30 * * * *",
+    "30 */1 * * *",
     "0 0 * * *",
     "30 0 * * *",
     "30 1 * * *",
@@ -89,6 +90,16 @@ fn fixed(zone: Tz, local: NaiveDateTime) -> DateTime<Utc> {
     }
 }
 
+/// Whether a schedule matches all hours, however its field is written.
+fn has_every_hour(text: &str) -> bool {
+    let hours = format!("* {} * * *", text.split(' ').nth(1).unwrap());
+    let cron = CronParser::new().parse(&hours).unwrap();
+    (0..24).all(|hour| {
+        let at = DateTime::UNIX_EPOCH + Duration::hours(hour);
+        cron.is_time_matching(&at).unwrap()
+    })
+}
+
 /// The instants of `text` in the three days around a transition.
 fn expected(text: &str, zone: Tz, from: DateTime<Utc>, to: DateTime<Utc>) -> BTreeSet<i64> {
     let cron = CronParser::builder()
@@ -100,8 +111,7 @@ fn expected(text: &str, zone: Tz, from: DateTime<Utc>, to: DateTime<Utc>) -> BTr
     let minutes = |from: DateTime<Utc>, to: DateTime<Utc>| {
         (0..=(to - from).num_minutes()).map(move |n| from + Duration::minutes(n))
     };
-    let open_hour = text.split(' ').nth(1) == Some("*");
-    let found: BTreeSet<DateTime<Utc>> = if open_hour {
+    let found: BTreeSet<DateTime<Utc>> = if has_every_hour(text) {
         let local = |at: &DateTime<Utc>| at.with_timezone(&zone).naive_local();
         minutes(from, to).filter(|at| means(local(at))).collect()
     } else {
