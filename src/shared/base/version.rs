@@ -10,7 +10,7 @@ const VERSION_BYTES: usize = 32;
 
 /// Highest feature level of this source tree. A release increments it if it stores anything that the previous release
 /// cannot read: see [`crate::tagged`].
-const FEATURE_LEVEL: u32 = 9;
+const FEATURE_LEVEL: u32 = 10;
 
 /// Length of the stamp: the marker, the version, and the three-digit level.
 const BYTES: usize = MARK_BYTES + VERSION_BYTES + 3;
@@ -80,7 +80,7 @@ mod tests {
         assert_eq!(text.len(), BYTES);
         assert_eq!(
             text.split_whitespace().collect::<Vec<_>>(),
-            ["aurora's", "stamp:", "10.2.3-rc1", "009"]
+            ["aurora's", "stamp:", "10.2.3-rc1", "010"]
         );
     }
 }
