@@ -282,9 +282,7 @@ impl<'a> Step<'a> {
             cause: reason.cause,
             actor: reason.actor,
             exit: reason.exit,
-            failed_process: reason
-                .failed_process
-                .filter(|_| self.context.level >= TaskEvent::FAILED_PROCESS_LEVEL),
+            failed_process: reason.failed_process,
             scheduler: Some(self.context.options.scheduler.clone()),
         }
     }

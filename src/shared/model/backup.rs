@@ -48,8 +48,6 @@ impl DatabaseServer {
 }
 
 impl Backup {
-    /// The feature level that introduced it.
-    pub const LEVEL: u32 = 7;
     /// The feature level that introduced the lineage of backups, and the result of their maintenance.
     pub const LINEAGE_LEVEL: u32 = 8;
     /// The feature level that introduced `database`, the order of a round, and copies of idle directories.

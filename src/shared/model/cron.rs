@@ -44,11 +44,6 @@ pub struct CronRun {
     pub is_of_round: bool,
 }
 
-impl CronRun {
-    /// The feature level from which `unplaced` is stored.
-    pub const UNPLACED_LEVEL: u32 = 4;
-}
-
 /// The trigger of a run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CronTrigger {

@@ -20,9 +20,6 @@ pub struct DataClaim {
 }
 
 impl DataClaim {
-    /// The feature level that introduced it.
-    pub const LEVEL: u32 = 6;
-
     /// Notes that a copy with this identity has reached `generation`.
     pub fn raise(&mut self, generation: u64) {
         if generation > self.confirmed {

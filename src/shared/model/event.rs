@@ -30,9 +30,6 @@ pub struct TaskEvent {
 }
 
 impl TaskEvent {
-    /// The first feature level that stores `failed_process`.
-    pub const FAILED_PROCESS_LEVEL: u32 = 6;
-
     /// Creates an event without details.
     pub fn new(at: Timestamp, status: ScheduleStatus) -> Self {
         Self {
@@ -94,9 +91,6 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// The feature level from which [`Cause::PortConflict`] is stored.
-    pub const PORT_CONFLICT_LEVEL: u32 = 4;
-
     /// The causes with which a host rejects a task before it starts. They do not count as failures of the job.
     pub const REJECTIONS: [Self; 2] = [Self::MissingUser, Self::PortConflict];
 

@@ -201,13 +201,6 @@ pub struct Temporary {
     pub incoming: Option<Box<Incoming>>,
 }
 
-impl Temporary {
-    /// The feature level that introduced it.
-    pub const LEVEL: u32 = 6;
-    /// The feature level that introduced `targets`.
-    pub const TARGETS_LEVEL: u32 = 7;
-}
-
 /// The network that a task uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Network {
@@ -217,9 +210,6 @@ pub enum Network {
 }
 
 impl Network {
-    /// The feature level that introduced it.
-    pub const LEVEL: u32 = 6;
-
     /// The name in job files and the API.
     pub fn name(self) -> &'static str {
         match self {

@@ -198,9 +198,6 @@ pub struct TaskConfig {
 }
 
 impl TaskConfig {
-    /// The feature level that stores [`Self::restart_id`].
-    pub const RESTART_LEVEL: u32 = 7;
-
     /// Whether the task needs more of its host than a plain process does.
     pub fn needs_namespaces(&self) -> bool {
         !self.container.is_plain() || self.runtime.has_build_steps() || self.runtime.is_isolated()

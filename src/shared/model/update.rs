@@ -351,9 +351,6 @@ impl Default for UpdateSettings {
 }
 
 impl UpdateSettings {
-    /// The feature level from which `guarded`, `progress_deadline_secs`, `overlap` and [`UpdateFailure`] are stored.
-    pub const GUARDED_LEVEL: u32 = 6;
-
     /// The progress deadline of a guarded update that specifies none.
     const DEFAULT_DEADLINE_SECS: u32 = 300;
 

@@ -113,7 +113,7 @@ impl Api {
         }
         Ok(respond::found(GetApplicationResult {
             jobs,
-            is_recorded: tables.level() >= Application::LEVEL,
+            is_recorded: true,
         }))
     }
 }

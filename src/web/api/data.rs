@@ -122,8 +122,8 @@ impl Api {
                     backup_timestamp_ms: record.saved_at.map(|it| it.as_ms()),
                     backup_fault: record.fault.map(|it| it.cause().to_owned()),
                     identity: pin.claims.get(name).map(|it| format!("{:016x}", it.id)),
-                    has_lineage: Some(tables.level() >= Backup::LINEAGE_LEVEL),
-                    has_rounds: Some(tables.level() >= Backup::ROUND_LEVEL),
+                    has_lineage: Some(true),
+                    has_rounds: Some(true),
                     has_unsafe_sqlite: Some(record.has_unsafe_sqlite),
                     origin: origin_of(pin, name),
                     is_backup_changed: backups

@@ -118,7 +118,6 @@ impl Api {
         description: &JobConfiguration,
     ) -> Result<aurora_model::JobConfiguration, Invalid> {
         let mut job = validate::job(&self.config.get().rules, description)?;
-        validate::check_level(&job.task, &self.scheduler.tables())?;
         self.choose_network(Arc::make_mut(&mut job.task));
         self.inherit_rebuild(
             description.task_config.as_ref(),
@@ -142,8 +141,7 @@ impl Api {
             .as_ref()
             .map(|it| &it.current().job.task)
             .filter(|it| has_default(it));
-        let is_private =
-            self.config.get().expose.has_private_networks && tables.level() >= Network::LEVEL;
+        let is_private = self.config.get().expose.has_private_networks;
         config.runtime.network = match stored.map(|it| it.runtime.network) {
             Some(kept @ (None | Some(Network::Private))) => kept,
             Some(Some(Network::Host)) | None => is_private.then_some(Network::Private),

@@ -42,12 +42,6 @@ fn rehearsal(head: &Tables, backup: &Tables) -> Result<Review, Rejection> {
             "This cluster has jobs, which a rehearsal would stop. Rehearse on a newly initialized host.",
         ));
     }
-    if head.level() < RestoreRecord::LEVEL {
-        return Err(respond::error(format!(
-            "A rehearsal needs feature level {}: finish the upgrade with 'aurora-log raise-level'.",
-            RestoreRecord::LEVEL
-        )));
-    }
     let mut foreign_agents = backup.restore().foreign_agents.clone();
     if !backup.is_rehearsal() {
         foreign_agents.extend(backup.hosts().map(|it| it.agent.clone()));
@@ -91,12 +85,6 @@ fn replacement(
             "Warning: no former scheduler will be told to stand down, because {unknown} hangs, or has other keys or \
              an older release, and may be leading. If a former scheduler runs or returns, {MOVE_LOG}"
         ));
-        return Ok(Review { record, notes });
-    }
-    if head.level() < RestoreRecord::LEVEL {
-        notes.extend(
-            list(FormerState::Unreachable).map(|it| format!("If {it} returns, {MOVE_LOG}")),
-        );
         return Ok(Review { record, notes });
     }
     for (address, at) in &backup.restore().lost {
@@ -152,7 +140,7 @@ impl Api {
         };
         let mut review = replacement(head, backup, &states)?;
         let mut claims = backup.data().iter().flat_map(|it| it.claims.values());
-        if head.level() >= RestoreRecord::LEVEL && claims.any(|it| it.backup.saved_at.is_some()) {
+        if claims.any(|it| it.backup.saved_at.is_some()) {
             review.record.restored_at = Some(clock::wall());
         }
         review.notes.append(&mut notes);

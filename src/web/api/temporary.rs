@@ -125,8 +125,7 @@ impl Api {
             Some((it.name?, DataOrigin { id, time }))
         };
         let mut origins = BTreeMap::from_iter(args.origins.into_iter().filter_map(origin_of));
-        let has_lineage = self.scheduler.tables().level() >= Backup::LINEAGE_LEVEL;
-        origins.retain(|name, _| has_lineage && args.filled.contains(name));
+        origins.retain(|name, _| args.filled.contains(name));
         let source_instance = super::data::instance_id(args.source_instance.unwrap_or_default())?;
         let copy_of = args.source_job.map(|job| SiblingInstance {
             job,

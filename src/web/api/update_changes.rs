@@ -85,7 +85,6 @@ impl Api {
         let metadata = convert::metadata(&request.metadata);
         check_metadata(&metadata)?;
         let mut config = validate::task(&self.config.get().rules, config, count)?;
-        validate::check_level(&config, &self.scheduler.tables())?;
         self.choose_network(&mut config);
         self.inherit_rebuild(request.task_config.as_ref(), &mut config);
         self.check_exposed_ports(&config)?;

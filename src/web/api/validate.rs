@@ -8,27 +8,6 @@ use aurora_thrift::convert;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Rejects a task that an earlier release could read from the log, but would refuse to scale or update.
-pub(crate) fn check_level(
-    config: &aurora_model::TaskConfig,
-    tables: &aurora_storage::Tables,
-) -> Result<(), Invalid> {
-    const NO_CPU_LEVEL: u32 = 7;
-    // The feature level is unknown until the log has been read. Until then, every change is rejected anyway.
-    if tables.leader().is_none() {
-        return Ok(());
-    }
-    let level = tables.level();
-    if config.resources.cpus.0 > 0 || level >= NO_CPU_LEVEL {
-        return Ok(());
-    }
-    reject(format!(
-        "cpu=0, the default of edition 2, needs feature level {NO_CPU_LEVEL}, but the cluster is at level {level}. \
-         Upgrade all schedulers, then run 'sudo aurora-log raise-level' on one of them. After that, the upgrade \
-         cannot be rolled back."
-    ))
-}
-
 /// Validates a job configuration and fills in defaults. The instance limit is checked later.
 ///
 /// # Errors

@@ -28,7 +28,7 @@ impl Api {
             revision: None,
             last_change: record.last_change().map(|change| api::DeployedChange {
                 deploy_id: change.deploy.clone(),
-                is_undoable: tables.level() >= EarlierState::LEVEL,
+                is_undoable: true,
                 timestamp_ms: change.at.as_ms(),
                 version: (change.version != 0).then_some(change.version.cast_signed()),
             }),

@@ -123,9 +123,8 @@ fn available_actions(context: &Context, key: &JobKey, health: &JobHealth) -> Vec
     // The scheduler rejects a restart or a kill during an update.
     let has_instances = health.active > 0 && tables.updates().active_of(key).is_none();
     if has_instances {
-        let can_roll = kind == JobKind::Service
-            && tables.level() >= TaskConfig::RESTART_LEVEL
-            && actions::offers(context, key, JobAction::RollingRestart);
+        let can_roll =
+            kind == JobKind::Service && actions::offers(context, key, JobAction::RollingRestart);
         available.push(if can_roll {
             JobAction::RollingRestart
         } else {

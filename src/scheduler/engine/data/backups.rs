@@ -122,7 +122,7 @@ pub(super) fn handle_report(step: &mut Step<'_>, report: &TaskReport) {
         claim.backup = BackupRecord {
             saved_at: result.saved_at.or(claim.backup.saved_at),
             checked_at: result.checked_at.or(claim.backup.checked_at),
-            ..result.for_level(step.context.level)
+            ..*result
         };
         store(step, pin);
     }

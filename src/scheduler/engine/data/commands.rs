@@ -296,8 +296,7 @@ pub(super) fn plan_move(
             )));
         }
         *state = DataState::Exists;
-        // Below this feature level, agents use any copy, so `--accept` has nothing to override.
-        if accept && step.context.level >= DataClaim::LEVEL {
+        if accept {
             // Without an ID, the accepted copy gets a new one at its next launch, which invalidates all other copies.
             let DataClaim { issued, backup, .. } =
                 pin.claims.get(name).copied().unwrap_or_default();

@@ -51,9 +51,7 @@ fn store(step: &mut Step<'_>, mut pin: DataPin) {
 
 /// Records the application of a job that is being removed, so that no other application adopts the job's data.
 pub(crate) fn handle_job_removal(step: &mut Step<'_>, record: &JobRecord) {
-    if let Some(application) = record.application()
-        && step.context.level >= EarlierState::LEVEL
-    {
+    if let Some(application) = record.application() {
         for pin in step.tables.clone().data().of_job(record.key()) {
             let mut pin = DataPin::clone(pin);
             pin.former_application = application.is_explicit.then(|| application.name.clone());

@@ -27,8 +27,7 @@ pub(crate) fn start(
     drop(moves);
     let (pin, _) = plan_move(step, job, instance, host, false)?;
     let (tables, connections) = (&step.tables, step.context.connections.clone());
-    let can_copy =
-        |it: &AgentHost| step.context.level >= Backup::LEVEL && it.supports(Capability::Recovery);
+    let can_copy = |it: &AgentHost| it.supports(Capability::Recovery);
     let old = tables.data().get(job, instance);
     let source = old.and_then(|it| pinned_among(it, tables, |it| connections.get(it)));
     let target = connections.get(&pin.agent).filter(|it| it.connected);

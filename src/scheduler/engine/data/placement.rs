@@ -80,8 +80,7 @@ pub(crate) fn pin(step: &mut Step<'_>, task: &ScheduledTask, agent: &AgentId, ho
 
 /// Issues the next generation of its own directories to a task that was just assigned.
 pub(crate) fn issue(step: &mut Step<'_>, task: &ScheduledTask, agent_host: &AgentHost) {
-    // During an upgrade, older schedulers could not read a generation, and an older agent would not write it.
-    if step.context.level < DataClaim::LEVEL || !checks_identity(agent_host) {
+    if !checks_identity(agent_host) {
         return;
     }
     let Some(pin) = step.tables.own_pin(task) else {
@@ -170,9 +169,6 @@ pub fn awaits_shared(tables: &Tables, config: &TaskConfig, instance: InstanceId)
 
 /// Whether a run must take the place of an instance's first task, because one of its directories does not exist yet.
 pub(crate) fn needs_creation(step: &Step<'_>, job: &TaskConfig, instance: InstanceId) -> bool {
-    if step.context.level < aurora_model::Backup::LEVEL {
-        return false;
-    }
     // The instance has a task on a host, and only one task at a time may own its directories.
     if let Some(task) = step.tables.active_instance(&job.job, instance)
         && task.status.is_assigned()

@@ -127,7 +127,7 @@ impl Engine {
     /// Requests the directories of a newly connected agent, and resends its pending deletions.
     pub(crate) fn sync_data(&mut self, agent: &AgentId) {
         let agent_host = self.leader.hosts.get(agent);
-        if self.context.level >= RuntimeConfig::LEVEL && agent_host.is_some_and(supports_data) {
+        if agent_host.is_some_and(supports_data) {
             let list = DriverCommand::Data {
                 agent: agent.clone(),
                 order: DataOrder::List,

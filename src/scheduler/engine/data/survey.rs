@@ -220,9 +220,7 @@ impl Engine {
             }
             let command = DriverCommand::Data {
                 agent: agent.clone(),
-                order: DataOrder::Survey {
-                    marks: self.context.level >= DataClaim::LEVEL,
-                },
+                order: DataOrder::Survey { marks: true },
             };
             self.effects.push_back(Effect::Driver(command));
         }
@@ -298,8 +296,8 @@ fn follow_copy(step: &mut Step<'_>, agent: &AgentId, copy: &DataCopy) {
         instance,
         name,
     } = &copy.key;
-    // The copy has no identity, or the log cannot store one until the upgrade is complete.
-    if copy.id == 0 || step.context.level < DataClaim::LEVEL {
+    // The copy has no identity.
+    if copy.id == 0 {
         return;
     }
     let Some(pin) = step.tables.data().get(job, *instance) else {

@@ -256,9 +256,6 @@ fn await_probes(
     targets: &[&AgentHost],
     since: Timestamp,
 ) -> Option<DrainHold> {
-    if step.context.level < Temporary::LEVEL {
-        return None;
-    }
     let delay = (step.age(since) / 4).clamp(
         timeouts::DRAIN_PROBE_RETRY_MIN,
         timeouts::DRAIN_PROBE_RETRY_MAX,

@@ -9,7 +9,6 @@ use crate::command::HostRemoval;
 use crate::step::{Outgoing, Reason, Step};
 use aurora_base::clock::Now;
 use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskReport};
-use aurora_storage::keys::HostKeyRecord;
 use aurora_storage::{DataPin, Op, RemovedHost, Reply, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,12 +51,12 @@ impl Footprint {
 }
 
 impl HostRemoval {
-    /// Checks the removal against the tables and the log's feature level.
+    /// Checks the removal against the tables.
     ///
     /// # Errors
     ///
     /// Returns the cause and the remedy.
-    pub fn check(&self, tables: &Tables, level: u32) -> Result<(), RemovalRefused> {
+    pub fn check(&self, tables: &Tables) -> Result<(), RemovalRefused> {
         let (host, is_live) = (&self.host, !self.connected.is_empty());
         let Footprint { tasks, pins, .. } = Footprint::of(tables, self);
         let mut problems = Vec::new();
@@ -70,13 +69,6 @@ impl HostRemoval {
         }
         if !pins.is_empty() && !self.forget_data {
             problems.push(pinned_data(host, &pins));
-        }
-        if is_live && level < RemovedHost::LEVEL {
-            problems.push(format!(
-                "Removing a connected host needs feature level {}, and the cluster is at level {level}. Finish the \
-                 upgrade with 'aurora-log raise-level', or stop the agent on {host} first.",
-                RemovedHost::LEVEL
-            ));
         }
         if problems.is_empty() {
             return Ok(());
@@ -109,9 +101,8 @@ fn pinned_data(host: &str, pins: &[Arc<DataPin>]) -> String {
 
 /// Removes a host and reschedules its tasks.
 pub(crate) fn remove(step: &mut Step<'_>, removal: &HostRemoval) -> Result<Reply, Reply> {
-    let level = step.context.level;
     removal
-        .check(&step.tables, level)
+        .check(&step.tables)
         .map_err(|it| Reply::invalid(it.to_string()))?;
     let mut found = Footprint::of(&step.tables, removal);
     let host = || removal.host.clone();
@@ -135,16 +126,12 @@ pub(crate) fn remove(step: &mut Step<'_>, removal: &HostRemoval) -> Result<Reply
     if step.tables.host(&removal.host).is_some() {
         step.apply(Op::RemoveHost { host: host() });
     }
-    if level >= HostKeyRecord::LEVEL {
-        super::keys::remove_host(step, &removal.host, &found.agents);
-    }
-    if level >= RemovedHost::LEVEL {
-        let earlier = step.tables.removed_hosts().get(&removal.host);
-        let earlier = earlier.iter().flat_map(|it| &it.agents);
-        found.agents.extend(earlier.cloned());
-        let (host, agents) = (host(), found.agents);
-        step.apply(Op::SetRemovedHost(Arc::new(RemovedHost { host, agents })));
-    }
+    super::keys::remove_host(step, &removal.host, &found.agents);
+    let earlier = step.tables.removed_hosts().get(&removal.host);
+    let earlier = earlier.iter().flat_map(|it| &it.agents);
+    found.agents.extend(earlier.cloned());
+    let (host, agents) = (host(), found.agents);
+    step.apply(Op::SetRemovedHost(Arc::new(RemovedHost { host, agents })));
     Ok(reply)
 }
 

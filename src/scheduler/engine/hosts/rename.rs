@@ -2,7 +2,7 @@
 //!
 //! Limits, endpoints and drains find tasks by host name, so active tasks and the maintenance state
 //! move to the new name. Terminated tasks keep the name they ran under. The record of a former name
-//! is removed; at feature level 1, which cannot remove a host, it stays and is taken out of maintenance.
+//! is removed.
 
 use super::maintenance::remove_request;
 use crate::step::{Reason, Step};
@@ -112,22 +112,15 @@ pub(super) fn release_name(step: &mut Step<'_>, hosts: &HostIndex, old: &HostAtt
     let mut others = hosts
         .iter()
         .filter(|it| it.connected && it.agent != old.agent);
-    let record = if let Some(other) = others.find(|it| *it.host == old.host) {
-        HostAttributes {
-            agent: other.agent.clone(),
-            attributes: other.attributes.clone(),
-            ..old.clone()
-        }
-    } else {
+    let Some(other) = others.find(|it| *it.host == old.host) else {
         remove_request(step, &old.host);
-        if step.context.level >= Op::REMOVE_HOST_LEVEL {
-            let host = old.host.clone();
-            return step.apply(Op::RemoveHost { host });
-        }
-        HostAttributes {
-            mode: MaintenanceMode::None,
-            ..old.clone()
-        }
+        let host = old.host.clone();
+        return step.apply(Op::RemoveHost { host });
+    };
+    let record = HostAttributes {
+        agent: other.agent.clone(),
+        attributes: other.attributes.clone(),
+        ..old.clone()
     };
     if record != *old {
         step.apply(Op::SetHost(Arc::new(record)));

@@ -365,10 +365,7 @@ fn recover(
     has_capacity: bool,
 ) -> bool {
     let role = task.job().role();
-    if task.status == ScheduleStatus::Assigned
-        && agent_host.profile.missing_users.contains(role)
-        && step.context.level >= AgentProfile::MISSING_USERS_LEVEL
-    {
+    if task.status == ScheduleStatus::Assigned && agent_host.profile.missing_users.contains(role) {
         let reason = Reason::new(
             Cause::MissingUser,
             missing_user_reason(role, &agent_host.host),
@@ -384,7 +381,7 @@ fn recover(
         "Its agent does not know the task."
     } else if !has_ports && agent_host.profile.state == AgentState::Ready {
         step.context.count("assigner_launch_failures", 1);
-        cause = port_conflict(step).unwrap_or(cause);
+        cause = Cause::PortConflict;
         "Its host no longer offers one of the task's ports."
     } else if !has_capacity || !has_ports {
         step.context.count("assigner_launch_failures", 1);
@@ -396,11 +393,6 @@ fn recover(
     };
     step.transition(&task.id, ScheduleStatus::Lost, Reason::new(cause, reason));
     false
-}
-
-/// The cause for a port conflict, if the feature level can store it.
-fn port_conflict(step: &Step<'_>) -> Option<Cause> {
-    (step.context.level >= Cause::PORT_CONFLICT_LEVEL).then_some(Cause::PortConflict)
 }
 
 fn is_assigned_in(tables: &Tables, task: &TaskId) -> bool {
@@ -470,12 +462,16 @@ fn handle_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskReport) {
     match task.filter(|task| task.agent.as_ref() == Some(agent)) {
         Some(task) => {
             let to = schedule_status(task.status, report.state);
-            let conflict = port_conflict(step).filter(|_| report.has_port_conflict);
+            let cause = if report.has_port_conflict {
+                Cause::PortConflict
+            } else {
+                Cause::AgentReport
+            };
             let reason = Reason {
                 message: report.message.as_deref().map(Into::into),
                 exit: report.exit,
                 failed_process: report.failed_process.as_deref().map(Into::into),
-                ..conflict.unwrap_or(Cause::AgentReport).into()
+                ..cause.into()
             };
             if to == ScheduleStatus::Starting && task.status == to {
                 step.note(&task, reason);

@@ -80,7 +80,6 @@ pub(crate) fn trigger_in_round(step: &mut Step<'_>, job: &JobKey, by: CronTrigge
     trigger(step, job, by, at);
     if let Some(cron) = step.tables.cron_job(job).cloned()
         && let Some(run) = cron.runs.last()
-        && step.context.level >= Backup::ROUND_LEVEL
     {
         let run = CronRun {
             is_of_round: true,
@@ -143,8 +142,7 @@ fn publish_failure(step: &mut Step<'_>, task: ScheduledTask, message: &str) {
 }
 
 fn record_unplaced(step: &mut Step<'_>, job: &JobKey, count: usize) {
-    let cron = step.tables.cron_job(job).cloned();
-    let Some(cron) = cron.filter(|_| step.context.level >= CronRun::UNPLACED_LEVEL) else {
+    let Some(cron) = step.tables.cron_job(job).cloned() else {
         return;
     };
     let is_started = |run: &&CronRun| matches!(run.outcome, CronOutcome::Started { .. });

@@ -9,9 +9,6 @@ use aurora_policy::update::is_same_config;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The feature level that stores the times.
-const LEVEL: u32 = 6;
-
 /// Sets the times of a configuration that is about to be deployed, replacing any that it has.
 pub(crate) fn assign(step: &Step<'_>, config: &mut Arc<TaskConfig>) {
     // A temporary task has the times of its job.
@@ -26,9 +23,6 @@ pub(crate) fn assign(step: &Step<'_>, config: &mut Arc<TaskConfig>) {
 
 fn times(step: &Step<'_>, config: &Arc<TaskConfig>) -> Vec<u64> {
     let files = &config.runtime.files;
-    if step.context.level < LEVEL {
-        return vec![0; files.len()];
-    }
     // An update does not replace tasks that already have this configuration, so new tasks must get their file times.
     let tasks = step.tables.active_tasks_of_job(&config.job);
     let staying = tasks.filter(|it| it.config.is_service && it.status != ScheduleStatus::Killing);

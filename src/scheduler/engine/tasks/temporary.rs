@@ -172,13 +172,7 @@ pub(crate) fn launch(
     let ports = free_ports(step, config, host, &Strays::default());
     let exhausted = || Reply::invalid(format!("Host {} has too few free ports.", host.host));
     let ports = ports.ok_or_else(exhausted)?;
-    let mut config = Arc::clone(config);
-    if step.context.level < Temporary::TARGETS_LEVEL
-        && let Some(temporary) = &mut Arc::make_mut(&mut config).runtime.temporary
-    {
-        temporary.targets.clear();
-    }
-    step.add_tasks(&config, [instance].into_iter(), reason);
+    step.add_tasks(config, [instance].into_iter(), reason);
     if let Some(task) = step.tables.active_instance(&config.job, instance).cloned() {
         step.assign(&task, &host.agent, &host.host, ports);
         data::issue(step, &task, host);

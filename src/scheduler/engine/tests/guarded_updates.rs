@@ -707,17 +707,6 @@ fn revert_is_guarded_unless_the_version_opted_out() {
 }
 
 #[test]
-fn below_level_6_an_update_stores_no_rules_and_no_failure() {
-    let mut world = with_job(1);
-    world.engine.set_level(5);
-    let update = world.started(&start(version("j", 1), 1, guarded(1)));
-    assert_eq!(world.record(&update).update().settings, settings(1));
-    world.run_until_idle();
-    world.set_member(0, TaskState::Failed);
-    assert_eq!(world.conclude(&update), (S::RolledBack, vec![]));
-}
-
-#[test]
 fn update_that_an_earlier_release_lost_is_not_resumed() {
     use aurora_storage::{Op, UpdateOp};
     let mut world = World::with_quorum();

@@ -102,17 +102,6 @@ fn pinned_data_is_listed_and_dropped_only_on_request() {
     assert_eq!(world.tables().data().get(&key("j"), 0).unwrap().host, "b");
 }
 
-#[test]
-fn only_a_dead_host_can_be_removed_below_level_4() {
-    let mut world = world(|_| {});
-    world.engine.set_level(3);
-    let rejection = world.submit(&remove("b", live));
-    assert!(rejection.messages[0].contains("feature level 4"));
-    world.agent_down("b");
-    assert_eq!(world.submit(&remove("b", |_| {})).code, ReplyCode::Ok);
-    assert!(world.tables().host("b").is_none());
-}
-
 fn with_data(config: &mut TaskConfig) {
     let directory = |name: &str| DataDirectory::new(name.into(), None, None);
     config.runtime.data = vec![directory("cache"), directory("rows")];

@@ -1,8 +1,9 @@
-//! Event details, agent capabilities, and the behavior at each feature level.
+//! Event details, agent capabilities, feature levels and file times.
 
 use super::cron::{cron_config, schedule};
 use super::world::{World, config, create, key, kill};
 use crate::command::{AdminCommand, Command, Restored};
+use aurora_base::version::feature_level;
 use aurora_model::{
     AgentId, AgentState, Bundle, Capabilities, Cause, Container, CronCollisionPolicy,
     ScheduleStatus as S, TaskState,
@@ -12,32 +13,28 @@ use std::sync::Arc;
 
 #[test]
 fn events_keep_their_cause_and_actor_across_a_failover() {
-    for level in [1, 2] {
-        let mut world = World::new(1);
-        world.engine.set_level(level);
-        world.agent_up("a");
-        world.submit(&create(config("j", |_| {}), 1));
-        world.run_until_idle();
-        world.transition_all(TaskState::Starting, TaskState::Running);
-        let mut kill = kill("j");
-        if let Command::KillTasks { user, .. } = &mut kill {
-            *user = "someone".into();
-        }
-        world.submit(&kill);
-        world.run_until_idle();
-        world.crash(0);
-        let tables = world.tables();
-        let events = &tables.tasks().next().unwrap().events;
-        let event = |status| events.iter().find(|it| it.status == status).unwrap();
-        assert_eq!(event(S::Killing).cause, Some(Cause::Kill));
-        assert_eq!(event(S::Killing).actor.as_deref(), Some("someone"));
-        // These cannot be recovered from a message, so level 1 loses them.
-        for (status, cause) in [
-            (S::Pending, Cause::CreateJob),
-            (S::Killed, Cause::AgentReport),
-        ] {
-            assert_eq!(event(status).cause, (level == 2).then_some(cause));
-        }
+    let mut world = World::new(1);
+    world.agent_up("a");
+    world.submit(&create(config("j", |_| {}), 1));
+    world.run_until_idle();
+    world.transition_all(TaskState::Starting, TaskState::Running);
+    let mut kill = kill("j");
+    if let Command::KillTasks { user, .. } = &mut kill {
+        *user = "someone".into();
+    }
+    world.submit(&kill);
+    world.run_until_idle();
+    world.crash(0);
+    let tables = world.tables();
+    let events = &tables.tasks().next().unwrap().events;
+    let event = |status| events.iter().find(|it| it.status == status).unwrap();
+    assert_eq!(event(S::Killing).cause, Some(Cause::Kill));
+    assert_eq!(event(S::Killing).actor.as_deref(), Some("someone"));
+    for (status, cause) in [
+        (S::Pending, Cause::CreateJob),
+        (S::Killed, Cause::AgentReport),
+    ] {
+        assert_eq!(event(status).cause, Some(cause));
     }
 }
 
@@ -95,7 +92,7 @@ fn agent_that_is_not_ready_keeps_its_tasks_and_gets_no_more() {
 #[test]
 fn backup_above_feature_level_is_rejected_with_remedy() {
     let mut backup = Tables::default();
-    backup.set_level(2);
+    backup.set_level(feature_level());
     let restore = Command::Admin(AdminCommand::Restore(Restored(Arc::new(backup))));
     let mut world = World::new(4);
     let mut restore_at = |level| {
@@ -107,7 +104,7 @@ fn backup_above_feature_level_is_rejected_with_remedy() {
             world.restored,
         )
     };
-    let (reply, is_restored) = restore_at(1);
+    let (reply, is_restored) = restore_at(feature_level() - 1);
     assert_eq!(
         (reply.code, is_restored),
         (ReplyCode::InvalidRequest, false)
@@ -116,42 +113,38 @@ fn backup_above_feature_level_is_rejected_with_remedy() {
         reply.messages[0].contains("aurora-log raise-level"),
         "{reply:?}"
     );
-    assert!(restore_at(2).1);
+    assert!(restore_at(feature_level()).1);
 }
 
 #[test]
-fn file_times_need_level_6_and_increase_within_a_second() {
-    for level in [5, 6] {
-        let mut world = World::new(1);
-        world.engine.set_level(level);
-        let start = world.now.wall;
-        let times = ["a", "a", "b", "a"].map(|content| {
-            world.now.wall = start;
-            let bundle = Bundle {
-                digest: content.repeat(64),
-                modified_secs: u64::MAX,
-                ..Bundle::default()
-            };
-            let config = cron_config("j", |it| it.runtime.files = vec![bundle]);
-            let reply = world.submit(&schedule(
-                config,
-                "0 3 * * *",
-                CronCollisionPolicy::KillExisting,
-                1,
-            ));
-            assert_eq!(reply.code, ReplyCode::Ok, "{reply:?}");
-            world.run_until_idle();
-            world
-                .tables()
-                .cron_job(&key("j"))
-                .unwrap()
-                .job
-                .task
-                .runtime
-                .files[0]
-                .modified_secs
-        });
-        let increasing = [0, 0, 1, 2].map(|it| times[0] + it);
-        assert_eq!(times, if level == 6 { increasing } else { [0; 4] });
-    }
+fn file_times_increase_within_a_second() {
+    let mut world = World::new(1);
+    let start = world.now.wall;
+    let times = ["a", "a", "b", "a"].map(|content| {
+        world.now.wall = start;
+        let bundle = Bundle {
+            digest: content.repeat(64),
+            modified_secs: u64::MAX,
+            ..Bundle::default()
+        };
+        let config = cron_config("j", |it| it.runtime.files = vec![bundle]);
+        let reply = world.submit(&schedule(
+            config,
+            "0 3 * * *",
+            CronCollisionPolicy::KillExisting,
+            1,
+        ));
+        assert_eq!(reply.code, ReplyCode::Ok, "{reply:?}");
+        world.run_until_idle();
+        world
+            .tables()
+            .cron_job(&key("j"))
+            .unwrap()
+            .job
+            .task
+            .runtime
+            .files[0]
+            .modified_secs
+    });
+    assert_eq!(times, [0, 0, 1, 2].map(|it| times[0] + it));
 }

@@ -166,23 +166,20 @@ fn rollback_keeps_the_batch_size_if_a_process_fails_everywhere() {
 }
 
 #[test]
-fn failed_process_is_stored_from_level_6() {
-    for (level, expected) in [(5, None), (6, Some("main"))] {
-        let mut world = with_job(1);
-        world.engine.set_level(level);
-        let task = world.member(0);
-        let (agent, state) = (task.agent.clone().unwrap(), aurora_model::TaskState::Failed);
-        let mut report = aurora_testkit::tasks::report(task.id.clone(), 99, state, world.now.wall);
-        report.failed_process = Some("main".to_owned());
-        world
-            .engine
-            .handle_driver(world.now, DriverEvent::Status { agent, report });
-        world.run_until_idle();
-        let tables = world.tables();
-        let event = tables.task(&task.id).unwrap().events.last().unwrap();
-        assert_eq!(
-            (event.status, event.failed_process.as_deref()),
-            (T::Failed, expected)
-        );
-    }
+fn failed_process_is_stored() {
+    let mut world = with_job(1);
+    let task = world.member(0);
+    let (agent, state) = (task.agent.clone().unwrap(), aurora_model::TaskState::Failed);
+    let mut report = aurora_testkit::tasks::report(task.id.clone(), 99, state, world.now.wall);
+    report.failed_process = Some("main".to_owned());
+    world
+        .engine
+        .handle_driver(world.now, DriverEvent::Status { agent, report });
+    world.run_until_idle();
+    let tables = world.tables();
+    let event = tables.task(&task.id).unwrap().events.last().unwrap();
+    assert_eq!(
+        (event.status, event.failed_process.as_deref()),
+        (T::Failed, Some("main"))
+    );
 }

@@ -58,19 +58,6 @@ fn tasks_count_for_limits_and_drains_under_the_new_name() {
 }
 
 #[test]
-fn former_name_stays_out_of_maintenance_at_level_1() {
-    let mut world = cluster(|_| {});
-    world.engine.set_level(1);
-    world.submit(&drain(&["old"], 0));
-    connect(&mut world, "a", "new");
-    // The drain waits a few seconds for a replacement that cannot be placed.
-    world.run_until_idle();
-    world.crash(0);
-    assert_eq!(world.tables().host("old").unwrap().mode, M::None);
-    assert_eq!(mode(&world, "new"), M::Drained);
-}
-
-#[test]
 fn drain_in_progress_keeps_its_deadline() {
     let mut world = cluster(|config| {
         config.sla_policy = Some(SlaPolicy::Count {

@@ -8,7 +8,7 @@ use aurora_base::clock::Timestamp;
 use aurora_model::{AgentId, CronCollisionPolicy, CronOutcome, MilliCpus, TaskState, UpdateStatus};
 use aurora_storage::backup::{Decoder, Encoder, Header};
 use aurora_storage::{
-    Application, JobRecord, JobState, Reply, ReplyCode, VersionOutcome as Outcome,
+    Application, JobRecord, JobState, Op, Reply, ReplyCode, VersionOp, VersionOutcome as Outcome,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -317,27 +317,24 @@ fn stopped_batch_job_resumes_its_unfinished_instances() {
     assert!(control(&mut world, JobAction::Start).contains("already succeeded"));
 }
 
+/// Leaves the job as a log below feature level 3 has it.
+fn remove_record(world: &mut World) {
+    let op = Op::Version(VersionOp::Remove { job: key("j") });
+    world.engine.run_step(world.now, |step| step.apply(op));
+    world.run_until_idle();
+    assert_eq!(world.tables().stored_records().count(), 0);
+}
+
 #[test]
 fn jobs_from_below_level_3_have_implied_versions() {
     let mut world = World::new(1);
-    world.engine.set_level(2);
     world.agent_up("a");
     world.submit(&create(version("j", 0), 1));
     deploy(&mut world, 1, 1);
     control(&mut world, JobAction::Scale(2));
     control(&mut world, JobAction::Revert(None));
     assert_eq!(running(&world), [(0, 0), (1, 0)]);
-    for action in [JobAction::Stop, JobAction::Scale(0)] {
-        assert!(request(&mut world, action).messages[0].contains("raise-level"));
-    }
-    assert_eq!(
-        (
-            world.tables().stored_records().count(),
-            running(&world).len()
-        ),
-        (0, 2)
-    );
-    world.engine.set_level(3);
+    remove_record(&mut world);
     deploy(&mut world, 2, 2);
     assert_eq!(numbers(&world), [1, 2, 3]);
     control(&mut world, JobAction::Revert(None));
@@ -347,11 +344,10 @@ fn jobs_from_below_level_3_have_implied_versions() {
 #[test]
 fn batch_success_from_below_level_3_is_stored_before_pruning() {
     let mut world = World::new(1);
-    world.engine.set_level(2);
     world.agent_up("a");
     run_batch(&mut world, 1);
     end_instance(&mut world, 0, TaskState::Finished);
-    world.engine.set_level(3);
+    remove_record(&mut world);
     world.pass(Duration::from_secs(3_600));
     world.run_until_idle();
     prune(&mut world);
@@ -413,24 +409,21 @@ fn deploy_is_rejected_after_any_change_that_its_plan_did_not_see() {
         |world| drop(control(world, JobAction::Remove)),
     ];
     for (index, change) in changes.into_iter().enumerate() {
-        for level in [5, 6] {
-            let mut world = World::new(1);
-            world.engine.set_level(level);
-            world.agent_up("a");
-            deploy(&mut world, 0, 2);
-            deploy(&mut world, 1, 2);
-            let update = || Some(start(version("j", 9), 2, settings(2)));
-            let stale = planned(&world, update());
-            change(&mut world);
-            assert_eq!(
-                world.submit(&stale).code,
-                ReplyCode::InvalidRequest,
-                "{index}"
-            );
-            assert!(record(&world).application().is_none());
-            assert_eq!(world.submit(&planned(&world, update())).code, ReplyCode::Ok);
-            assert_eq!(record(&world).application().is_some(), level == 6);
-        }
+        let mut world = World::new(1);
+        world.agent_up("a");
+        deploy(&mut world, 0, 2);
+        deploy(&mut world, 1, 2);
+        let update = || Some(start(version("j", 9), 2, settings(2)));
+        let stale = planned(&world, update());
+        change(&mut world);
+        assert_eq!(
+            world.submit(&stale).code,
+            ReplyCode::InvalidRequest,
+            "{index}"
+        );
+        assert!(record(&world).application().is_none());
+        assert_eq!(world.submit(&planned(&world, update())).code, ReplyCode::Ok);
+        assert!(record(&world).application().is_some());
     }
 }
 

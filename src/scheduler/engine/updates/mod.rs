@@ -105,7 +105,7 @@ fn set_status(
     set_status_after(step, key, status, user, message, None);
 }
 
-/// Like [`set_status`], and records the failure that caused the transition if the feature level can store it.
+/// Like [`set_status`], and records the failure that caused the transition.
 fn set_status_after(
     step: &mut Step<'_>,
     key: &UpdateKey,
@@ -115,9 +115,7 @@ fn set_status_after(
     failure: Option<UpdateFailure>,
 ) {
     let mut event = next_event(step, key, status, user, message);
-    if step.context.level >= UpdateSettings::GUARDED_LEVEL {
-        event.failure = failure;
-    }
+    event.failure = failure;
     add_event(step, key, event);
 }
 

@@ -98,11 +98,6 @@ pub(crate) fn update_diff(
 fn planned(step: &mut Step<'_>, request: &UpdateRequest, diff: &Diff, user: &str) -> JobUpdate {
     let instances = diff.desired();
     let mut settings = request.settings.clone();
-    if step.context.level < UpdateSettings::GUARDED_LEVEL {
-        // This feature level cannot store these settings, and rejecting them would fail every deploy. The client
-        // enforces the deadline if the stored update has none.
-        (settings.guarded, settings.progress_deadline_secs) = (None, None);
-    }
     if request.config.runtime.is_per_host {
         // Tolerate fewer failures than there are hosts, or a version that fails on all of them would pass.
         let hosts = step

@@ -51,20 +51,12 @@ pub(crate) fn deploy(step: &mut Step<'_>, command: &DeployCommand) -> Reply {
         };
         if command.change.is_none() {
             application.confirmations = application.confirmations.wrapping_add(1);
-            if step.context.level >= DeployedChange::LEVEL {
-                application.confirmed_at = Some(step.now.wall);
-            }
-        } else if step.context.level >= DeployedChange::LEVEL {
-            let change = record_change(step, command, &before, &record);
-            let is_tracked = command.id.is_some() || application.last_change.is_some();
-            if is_tracked || step.context.level >= EarlierState::LEVEL {
-                application.last_change = Some(change);
-            }
+            application.confirmed_at = Some(step.now.wall);
+        } else {
+            application.last_change = Some(record_change(step, command, &before, &record));
         }
         set_application(step, &record, Some(application));
-        if step.context.level >= EarlierState::LEVEL {
-            progress::mark_pending(step, command, &given.name);
-        }
+        progress::mark_pending(step, command, &given.name);
     }
     if let Some(settings) = &command.update_settings
         && let Some(record) = adopt(step, job)
@@ -97,9 +89,6 @@ fn record_change(
         follows_batch: false,
         removed_since: Default::default(),
     };
-    if step.context.level < EarlierState::LEVEL {
-        return change;
-    }
     let update = step.tables.updates().active_of(&command.job);
     change.update = update.map(|it| Arc::clone(&it.key().id));
     let is_missing = |job: &&JobKey| {
@@ -139,7 +128,7 @@ pub(super) fn set_application(
     record: &JobRecord,
     application: Option<Application>,
 ) {
-    if step.context.level >= Application::LEVEL && record.application() != application.as_ref() {
+    if record.application() != application.as_ref() {
         let job = record.key().clone();
         let application = application.map(Box::new);
         apply(step, VersionOp::SetApplication { job, application });
@@ -204,7 +193,7 @@ pub(crate) fn mark_data_replaced(step: &mut Step<'_>, job: &JobKey, time: Option
             continue;
         };
         if time.is_none() || record.last_success() > time {
-            if application.replaced_data.is_empty() && step.context.level >= Backup::LINEAGE_LEVEL {
+            if application.replaced_data.is_empty() {
                 application.replaced_at = Some(step.now.wall);
             }
             application.replaced_data.insert(job.clone());
@@ -224,9 +213,7 @@ pub(super) fn handle_batch_run(step: &mut Step<'_>, job: &JobKey) {
 
 /// Records when a batch job has succeeded, because its tasks are pruned long before its data's backups expire.
 pub(super) fn handle_batch_success(step: &mut Step<'_>, job: &JobKey) {
-    if step.context.level >= Backup::LINEAGE_LEVEL {
-        let now = step.now.wall;
-        edit_application(step, job, |it| it.succeeded_at = Some(now));
-        progress::mark_change_complete(step, job);
-    }
+    let now = step.now.wall;
+    edit_application(step, job, |it| it.succeeded_at = Some(now));
+    progress::mark_change_complete(step, job);
 }

@@ -50,11 +50,6 @@ fn ok(message: String) -> Result<Reply, Reply> {
     Ok(Reply::with(ReplyCode::Ok, message))
 }
 
-fn check_level(step: &Step<'_>, subject: &str) -> Result<(), Reply> {
-    let rejection = step.context.reject_above_level(subject, JobRecord::LEVEL);
-    rejection.map_or(Ok(()), Err)
-}
-
 fn check_not_updating(step: &Step<'_>, job: &JobKey) -> Result<(), Reply> {
     if step.tables.updates().active_of(job).is_none() {
         return Ok(());
@@ -148,7 +143,6 @@ pub(super) fn revert(
         record_cron(step, key, user, number);
         return ok(format!("Reverted {key} to version {number}."));
     }
-    check_level(step, "Reverting a job that is not running")?;
     expose::check_kept_ports(&step.tables, &job.task)
         .map_err(|it| Reply::invalid(it.to_string()))?;
     let version = JobVersion {
@@ -401,7 +395,6 @@ fn scale_service(
     let surplus = have.difference(&want).copied();
     kill_instances(step, key, surplus, &reason(Cause::Kill));
     if count == 0 {
-        check_level(step, "Scaling to zero")?;
         set_state(step, key, JobState::ScaledToZero);
         return Ok(());
     }
@@ -479,7 +472,6 @@ pub(super) fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Resul
         };
         return finish_stop(step, key, user, format!("Job {key} is {state}"));
     }
-    check_level(step, "Stopping a job")?;
     // An unfinished update is discarded, so that the job restarts with its last working configuration.
     let mut instances = step.tables.instances_after_update(key, false);
     if instances.is_empty() {
@@ -515,7 +507,7 @@ pub(crate) fn stop_all(step: &mut Step<'_>, user: &str) {
         let Some(record) = adopt(step, job) else {
             continue;
         };
-        // The caller has checked the feature level, and an active update can always be aborted.
+        // An active update can always be aborted.
         drop(stop(step, &record, user));
         // `stop` leaves a per-host job without tasks active, so it would start as soon as a matching host joins.
         if per_host::is_per_host(&tables, job) && *record.state() == JobState::Active {
@@ -573,7 +565,6 @@ fn finish_stop(
 /// Ends a job. Like that of a killed job, its record stays until its last task is pruned.
 pub(super) fn remove(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
     let key = record.key();
-    check_level(step, "Removing a job")?;
     stop(step, record, user)?;
     set_state(step, key, JobState::Killed);
     crate::data::handle_job_removal(step, record);

@@ -60,9 +60,7 @@ pub(super) fn demote_if_failing(step: &mut Step<'_>, version: &JobVersion) {
         && (has_loop || is_failing(step, version))
     {
         set_good(step, version.clone(), false);
-    } else if step.context.failing_versions.get(&version.job.key) == Some(&version.number)
-        && step.context.level >= JobVersion::FAILED_REQUESTS_LEVEL
-    {
+    } else if step.context.failing_versions.get(&version.job.key) == Some(&version.number) {
         let marked = JobVersion {
             has_failed_requests: true,
             ..version.clone()

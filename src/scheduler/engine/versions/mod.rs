@@ -1,7 +1,7 @@
 //! Records job versions and their outcomes, in the step that causes them.
 //!
-//! Below feature level 3 nothing is stored, and readers get a record derived from the other tables. The first change to
-//! such a job at level 3 stores that record.
+//! A job from a log or backup below feature level 3 has no stored record, and readers get one derived from the other
+//! tables. The first change to such a job stores that record.
 
 mod application;
 mod control;
@@ -33,14 +33,8 @@ const NEWEST_KEPT: usize = 10;
 /// number of failed deploys.
 const GOOD_KEPT: usize = 3;
 
-fn is_enabled(step: &Step<'_>) -> bool {
-    step.context.level >= JobRecord::LEVEL
-}
-
 fn apply(step: &mut Step<'_>, op: VersionOp) {
-    if is_enabled(step) {
-        step.apply(Op::Version(op));
-    }
+    step.apply(Op::Version(op));
 }
 
 /// Returns the record of a job, and stores it if it was only implied.
@@ -94,9 +88,6 @@ fn set_current(step: &mut Step<'_>, job: &JobKey, number: u32) {
 
 /// Runs before a command, while the tables still hold the configuration that it replaces.
 pub(super) fn prepare(step: &mut Step<'_>, command: &Command) {
-    if !is_enabled(step) {
-        return;
-    }
     match command {
         Command::CreateJob { job, .. } => drop(adopt_anew(step, &job.key)),
         Command::ScheduleCronJob { job, .. } => {
@@ -119,9 +110,6 @@ pub(super) fn prepare(step: &mut Step<'_>, command: &Command) {
 /// Runs after a successful command. Configurations are read from the tables, because the command may have filled in
 /// fields.
 pub(super) fn record(step: &mut Step<'_>, command: &Command, reply: &Reply) {
-    if !is_enabled(step) {
-        return;
-    }
     progress::handle_job_command(step, command);
     match (command, &reply.result) {
         (Command::CreateJob { job, user }, _) => record_created(step, job, user),
@@ -206,9 +194,7 @@ fn record_update(step: &mut Step<'_>, key: &UpdateKey, count: u32, reverts_to: u
         reverts_to,
         ..JobVersion::new(job, &update.user, step.now.wall, VersionOutcome::InProgress)
     };
-    if step.context.level >= EarlierState::LEVEL {
-        version.message = step.tables.version_message(&version).map(str::to_owned);
-    }
+    version.message = step.tables.version_message(&version).map(str::to_owned);
     submit(step, version);
 }
 

@@ -18,9 +18,6 @@ impl Engine {
     /// Removes obsolete records, and stores those of batch jobs from before feature level 3 while
     /// their tasks still show that they succeeded. Returns whether more work is left.
     pub(crate) fn prune_versions(&mut self, now: Now) -> bool {
-        if self.context.level < JobRecord::LEVEL {
-            return false;
-        }
         let mut obsolete = obsolete(&self.head);
         let unrecorded = unrecorded_successes(&self.head).take(RECORDS_PER_STEP);
         let unrecorded: Vec<JobKey> = unrecorded.cloned().collect();

@@ -24,13 +24,6 @@ const UNRELATED_REASON: &str = "this deploy did not change the job that failed";
 
 /// Rolls each job back to its state before the deploy, or reports why that is not possible.
 pub(crate) fn undo(step: &mut Step<'_>, command: &UndoCommand) -> Result<Reply, Reply> {
-    let subject = "Undoing a deploy";
-    if let Some(rejection) = step
-        .context
-        .reject_above_level(subject, EarlierState::LEVEL)
-    {
-        return Err(rejection);
-    }
     let tables = step.tables.clone();
     let deploy = Deploy::from_recorded_changes(&tables, command);
     let common = command

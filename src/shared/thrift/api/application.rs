@@ -86,7 +86,7 @@ thrift_struct! {
         4 is_protected "isProtected": plain bool,
     }
 
-    /// The jobs of an application, ordered by key. `isRecorded` is false below feature level 6.
+    /// The jobs of an application, ordered by key. `isRecorded` is always true, and a client may require it.
     GetApplicationResult {
         1 jobs "jobs": list ApplicationJob,
         2 is_recorded "isRecorded": plain bool,

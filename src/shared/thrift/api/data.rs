@@ -35,7 +35,7 @@ thrift_struct! {
         16 backup_fault "backupFault": opt String,
         // The ID with which the directory's backups are tagged.
         17 identity "identity": opt String,
-        // Whether the feature level lets a restore mark batch jobs as due, and be undone.
+        // Always true. A client may require it to mark batch jobs as due after a restore, and to undo one.
         18 has_lineage "hasLineage": opt bool,
         // Whether the backup job was changed after the last good backup.
         19 is_backup_changed "isBackupChanged": opt bool,
@@ -45,7 +45,7 @@ thrift_struct! {
         21 former_application "formerApplication": opt String,
         // The backup from which the directory was restored.
         22 origin "origin": opt DataOrigin,
-        // Whether the feature level lets backups start as a round, and a restore copy an idle directory.
+        // Always true. A client may require it to start backups as a round, and to copy an idle directory.
         23 has_rounds "hasRounds": opt bool,
         // Whether the last backup read an SQLite database like any other file, without a consistent copy.
         24 has_unsafe_sqlite "hasUnsafeSqlite": opt bool,

@@ -75,11 +75,8 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
         found.extend(at_risk.map(|job| shared_memory(job, &report.host)));
         let databases = report.databases.iter();
         found.extend(databases.map(|(job, path)| super::data::ephemeral_database(job, path)));
-        // Below this feature level, the log cannot record that the note was sent, so each new leader would repeat it.
-        if facts.tables.level() >= Alert::level_of(ProblemKind::FilesNotPersistent) {
-            let files = report.written_files.iter();
-            found.extend(files.map(|(job, path)| super::data::ephemeral_files(job, path)));
-        }
+        let files = report.written_files.iter();
+        found.extend(files.map(|(job, path)| super::data::ephemeral_files(job, path)));
     }
     found
 }

@@ -52,9 +52,8 @@ fn domain_taken_over<'a>(
     tables: &'a Tables,
     record: &'a JobRecord,
 ) -> Option<(&'a String, &'a JobKey)> {
-    // During a move, the job has yet to release the domain. Lower feature levels do not record moves.
-    if tables.level() < EarlierState::LEVEL || record.pending_change().is_some_and(|it| it.is_open)
-    {
+    // During a move, the job has yet to release the domain.
+    if record.pending_change().is_some_and(|it| it.is_open) {
         return None;
     }
     let domains = &record.current().job.task.runtime.domains;

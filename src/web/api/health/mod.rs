@@ -221,14 +221,11 @@ pub fn evaluate(facts: &Facts<'_>) -> Evaluation {
     findings.extend(restore::findings(facts));
     findings.extend(settings::findings(facts));
     findings.extend(jobs::findings(facts));
-    // Below this feature level, the log cannot record that the note was sent, so each new leader would repeat it.
-    if facts.tables.level() >= aurora_storage::Alert::level_of(ProblemKind::RequestsRejected) {
-        findings.extend(requests::client_error_notes(
-            facts.tables,
-            facts.usage,
-            &facts.leader.cluster,
-        ));
-    }
+    findings.extend(requests::client_error_notes(
+        facts.tables,
+        facts.usage,
+        &facts.leader.cluster,
+    ));
     findings.extend(data::findings(facts));
     findings.extend(domains::findings(facts));
     for backup in data_backups::findings(facts) {

@@ -28,17 +28,6 @@ impl Api {
 
     /// Returns the keeper, or why this cluster cannot rotate its keys.
     pub(super) fn key_keeper(&self) -> Result<&KeyKeeper, String> {
-        if self
-            .members
-            .as_ref()
-            .is_some_and(|it| it.feature_level() < HostKeyRecord::LEVEL)
-        {
-            return Err(format!(
-                "Rotating keys needs feature level {}: finish the upgrade with 'aurora-log raise-level', and run \
-                 'aurora host rotate-keys'.",
-                HostKeyRecord::LEVEL
-            ));
-        }
         self.keys
             .as_deref()
             .ok_or_else(|| crate::secrets::NO_KEY.to_owned())

@@ -9,7 +9,7 @@ pub(super) mod public_ports;
 use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin, Outcome};
 use aurora_base::address::HostPort;
-use aurora_base::{clock, version};
+use aurora_base::clock;
 use aurora_engine::command::{AdminCommand, Command, HostRemoval, KeyCommand};
 use aurora_engine::view::{AgentView, Lifecycle, View};
 use aurora_model::{AgentState, HostAttributes, Resources};
@@ -290,10 +290,8 @@ impl Api {
             .iter()
             .filter(|it| it.connected && it.host == host.name);
         removal.connected = agents.map(|it| it.agent.clone()).collect();
-        let level = self.members.as_ref().map(|it| it.feature_level());
-        let level = level.unwrap_or_else(version::feature_level);
         removal
-            .check(tables, level)
+            .check(tables)
             .map_err(|it| respond::invalid(it.to_string()))?;
         Ok(removal)
     }

@@ -23,9 +23,8 @@ fn image(name: &str, network: Option<&str>) -> JobConfiguration {
 
 #[test]
 fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
-    let network = |level, is_on, job: JobConfiguration| {
+    let network = |is_on, job: JobConfiguration| {
         let mut tables = Tables::default();
-        tables.set_level(level);
         for (name, network) in [("stored", None), ("private", Some("private"))] {
             let add = Op::AddTasks {
                 config: validate::job(&Rules::default(), &image(name, network))
@@ -54,17 +53,16 @@ fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
             .network
             .map(aurora_model::Network::name)
     };
-    assert_eq!(network(6, true, image("new", None)), Some("private"));
-    assert_eq!(network(6, true, image("new", Some("host"))), Some("host"));
-    assert_eq!(network(6, true, image("stored", None)), None);
+    assert_eq!(network(true, image("new", None)), Some("private"));
+    assert_eq!(network(true, image("new", Some("host"))), Some("host"));
+    assert_eq!(network(true, image("stored", None)), None);
     assert_eq!(
-        network(6, true, image("stored", Some("private"))),
+        network(true, image("stored", Some("private"))),
         Some("private")
     );
-    assert_eq!(network(6, true, description("processes")), None);
-    assert_eq!(network(6, false, image("new", None)), None);
-    assert_eq!(network(6, false, image("private", None)), Some("private"));
-    assert_eq!(network(5, true, image("new", None)), None);
+    assert_eq!(network(true, description("processes")), None);
+    assert_eq!(network(false, image("new", None)), None);
+    assert_eq!(network(false, image("private", None)), Some("private"));
     for (parameter, expected) in [("publish", Some("private")), ("network", None)] {
         let mut job = image("new", None);
         let (name, value) = (Some(parameter.to_owned()), Some("80:80".to_owned()));
@@ -72,7 +70,7 @@ fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
             image: Some("nginx".to_owned()),
             parameters: vec![DockerParameter { name, value }],
         }));
-        assert_eq!(network(6, true, job), expected);
+        assert_eq!(network(true, job), expected);
     }
 
     let mut announced = image("announced", Some("private"));

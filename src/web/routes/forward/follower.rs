@@ -13,9 +13,8 @@ use aurora_engine::view::STOOD_DOWN;
 use aurora_middleware::state::ForwardOptions;
 use aurora_middleware::state::{Leadership, Shared};
 use aurora_middleware::stream;
-use aurora_net::frames::{self, Connection, ConnectionError, FrameWriter};
+use aurora_net::frames::{self, Connection, FrameWriter};
 use aurora_net::http1::{Body, HandlerOutcome, Method, Request, Response};
-use aurora_net::noise::HandshakeError;
 use aurora_net::{Protocol, rt};
 use futures_lite::FutureExt;
 use smol::net::TcpStream;
@@ -27,15 +26,10 @@ use std::sync::Arc;
 const RESENDS_MAX: u32 = 2;
 const IDLE_LINKS_MAX: usize = 32;
 
-/// From this feature level on, every leader accepts forwarded requests.
-const FORWARD_LEVEL: u32 = 4;
-
 /// Why an attempt returned no response.
 enum Failure {
     /// The request did not run.
     NotSent(io::Error),
-    /// The leader closed the connection during the handshake, as versions before 0.4.0 do.
-    Unsupported,
     /// The request may have run.
     Unknown,
 }
@@ -185,7 +179,7 @@ impl Follower {
     ) -> Option<HandlerOutcome> {
         let head = Message::Request(Box::new(head));
         let mut deadline = clock::now() + timeouts::LEADER_WAIT;
-        let (mut resends, mut was_unsupported, mut tried) = (0, false, None);
+        let (mut resends, mut tried) = (0, None);
         let result = loop {
             let mut reason = None;
             match self.app.leadership() {
@@ -195,16 +189,6 @@ impl Follower {
                     match self.attempt(&leader, request, &head, slot).await {
                         Ok(outcome) => return Some(outcome),
                         Err(Failure::NotSent(error)) => reason = Some(error),
-                        // At this level every leader supports forwarding, so one that drops the handshake is only busy.
-                        // Retry, because a redirect would lose the identity of a local user.
-                        Err(Failure::Unsupported)
-                            if self.app.config.source.tables().level() >= FORWARD_LEVEL =>
-                        {
-                            reason = Some(io::ErrorKind::ConnectionReset.into());
-                        }
-                        // A leader that crashes also closes connections, but then refuses the next one.
-                        Err(Failure::Unsupported) if was_unsupported => break None,
-                        Err(Failure::Unsupported) => was_unsupported = true,
                         Err(Failure::Unknown) if resends < RESENDS_MAX && can_resend(request) => {
                             resends += 1;
                             tried = None;
@@ -301,12 +285,7 @@ impl Follower {
         let stream = stream.map_err(|error| failed(&error))?;
         let (key, limit) = (&self.options.key, link::FRAME_BYTES_MAX);
         let link = frames::dial(stream, Protocol::Forward, key, limit, timeouts::LINK_READY).await;
-        link.map_err(|error| match error {
-            ConnectionError::Handshake(HandshakeError::Closed | HandshakeError::Io(_)) => {
-                Failure::Unsupported
-            }
-            other => failed(&other),
-        })
+        link.map_err(|error| failed(&error))
     }
 
     fn take_idle(&self, leader: &str) -> Option<Connection> {

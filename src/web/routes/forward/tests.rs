@@ -75,8 +75,6 @@ enum Script {
     Respond,
     /// Responds once on each link, then closes it.
     RespondOnce,
-    /// Does not support the protocol.
-    Old,
     /// Freezes before or after receiving the body, at which point the successor is elected.
     Freeze {
         has_run: bool,
@@ -96,10 +94,7 @@ impl Leader {
         let binding = PeerListener::bind(([127, 0, 0, 1], 0).into(), ListenLimits::default());
         let mut listener = rt::block_on(binding).unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let incoming = listener.route(match script {
-            Script::Old => Protocol::Replica,
-            _ => Protocol::Forward,
-        });
+        let incoming = listener.route(Protocol::Forward);
         let links = Arc::<AtomicUsize>::default();
         let count = Arc::clone(&links);
         let running = rt::spawn("scripted leader", async move {
@@ -191,14 +186,6 @@ fn stale_link_does_not_fail_mutation() {
         let (status, _, body) = unpack(follower.send(Method::Post, "/api", &[], b"change"));
         assert_eq!((status, &*body), (202, "change"));
     }
-}
-
-#[test]
-fn redirects_if_leader_does_not_support_forwarding() {
-    let leader = Leader::start(Script::Old);
-    let (status, headers, _) = follower_of(&leader, true).get("/jobs");
-    assert_eq!(status, 307);
-    assert!(headers.contains(&leader.address), "{headers}");
 }
 
 #[test]

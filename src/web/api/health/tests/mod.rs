@@ -366,16 +366,6 @@ fn shared_memory_is_at_risk_while_the_agent_reports_it() {
 }
 
 #[test]
-fn note_waits_for_the_level_that_records_its_notification() {
-    let mut cluster = Cluster::new();
-    cluster.report.written_files.insert(job(), "media".into());
-    for (level, expected) in [(8, vec![]), (9, vec![K::FilesNotPersistent])] {
-        cluster.tables.set_level(level);
-        assert_eq!(cluster.kinds(0), expected, "level {level}");
-    }
-}
-
-#[test]
 fn alert_is_stored_once_the_feature_level_has_its_kind() {
     let mut cluster = Cluster::new();
     cluster.report.shared_memory_at_risk.insert(job());
