@@ -193,7 +193,7 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
         container: config.container.clone(),
         setup: options.executor.clone(),
         uris: config.fetcher_uris.iter().cloned().collect(),
-        // Only the scheduler needs `is_per_host`, and older agents would reject it.
+        // Only the scheduler needs `is_per_host`.
         runtime: aurora_model::RuntimeConfig {
             is_per_host: false,
             ..config.runtime.clone()
@@ -212,7 +212,7 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
 
 /// Whether a task runs a version that its update has yet to prove.
 fn is_on_trial(task: &ScheduledTask, tables: &Tables) -> bool {
-    // Only HTTP ports use the flag, and a task without one may run on an agent that is too old for the field.
+    // Only HTTP ports use the flag.
     if !task.config.runtime.has_http_port() && task.config.runtime.domains.is_empty() {
         return false;
     }

@@ -26,7 +26,7 @@ pub struct RuntimeConfig {
     pub expose: Vec<ExposedPort>,
     /// Maximum run time, after which the task fails; 0 means unlimited.
     pub timeout_secs: u32,
-    /// Whether a process in the executor data has a `stop_signal`, which older executors would ignore.
+    /// Whether a process in the executor data has a `stop_signal`.
     pub has_stop_signal: bool,
     /// Set if the job has an image and no processes.
     pub image_process: Option<ImageProcess>,
@@ -284,7 +284,7 @@ impl RuntimeConfig {
         self.isolation.is_some()
     }
 
-    /// Whether the task would reach more if a program of 0.6.0 dropped its unknown fields.
+    /// Whether the task is isolated, or its network blocks some traffic.
     pub fn is_restricted(&self) -> bool {
         self.is_isolated() || self.has_private_network() && !self.blocked.is_empty()
     }
@@ -370,7 +370,7 @@ impl RuntimeConfig {
 
     /// The job's own directories that start with the files at their path, each with its name.
     pub fn seeded_data(&self) -> impl Iterator<Item = (&String, &DataLink)> {
-        // COMPAT: with the layout of editions 1 and 2, every directory starts empty.
+        // Without a clean working directory, every directory starts empty.
         let is_seeded = |it: &&DataDirectory| self.has_clean_workdir && it.of.is_none();
         let own = self.data.iter().filter(is_seeded);
         own.filter_map(|it| Some((&it.name, it.link.as_ref()?)))
@@ -637,7 +637,7 @@ impl ExposedPort {
         match &self.check {
             Some(check) => fields.push(format!("check={check:?}")),
             None if self.is_http => fields.push("http=True".to_owned()),
-            // Newer editions would infer the protocol from the port name `http`.
+            // A job file would infer the protocol from the port name `http`.
             None if self.name == "http" => fields.push("http=False".to_owned()),
             None => {}
         }

@@ -22,7 +22,7 @@ pub struct Traffic {
     pub redirects: u64,
     /// The responses with a 4xx status.
     pub client_errors: u64,
-    /// The `client_errors` with status 400, 403 or 404. COMPAT: only a scheduler of 0.8.0 reads this field.
+    /// The `client_errors` with status 400, 403 or 404. COMPAT: nothing reads it, but hosts of 0.9.0 send it.
     pub misses: u64,
     /// Requests that have waited for [`Self::DELAY`], whether or not they have ended since.
     pub delayed: u64,
@@ -35,7 +35,7 @@ pub struct Traffic {
     /// Responses with a status below 400 whose connection the task closed in the body.
     pub truncated: u64,
     pub durations: Durations,
-    /// The requests that count toward the service's health. `None` from a host before release 0.9.0.
+    /// The requests that count toward the service's health, or `None` if they were not classified.
     pub classified: Option<Outcomes>,
 }
 
@@ -60,8 +60,7 @@ impl Traffic {
         }
     }
 
-    /// Returns the requests that count toward the service's health. An older host remembers no paths, so all its errors
-    /// count.
+    /// Returns the requests that count toward the service's health. Without a classification, all errors count.
     pub fn outcomes(&self) -> Outcomes {
         self.classified.unwrap_or(Outcomes {
             succeeded: self.successes().saturating_sub(self.client_errors),
@@ -180,8 +179,6 @@ pub enum Symptom {
     Delayed,
     /// A 4xx status.
     Miss,
-    /// A redirect. COMPAT: only a host of release 0.8.0 reports this symptom.
-    Redirect,
 }
 
 /// Requests that may have failed. Their path can contain a token, so it must be neither stored nor logged.
@@ -192,7 +189,7 @@ pub struct RequestExample {
     pub request: String,
     /// The HTTP status; zero without a response.
     pub status: u16,
-    /// The number of such requests; zero from a host before release 0.9.0.
+    /// The number of such requests.
     pub count: u64,
 }
 
@@ -240,7 +237,7 @@ pub struct TaskTraffic {
     /// The exposed port.
     pub port: u16,
     pub traffic: Traffic,
-    /// All requests to the task so far. Empty before release 0.8.0.
+    /// All requests to the task so far.
     pub total: Traffic,
     pub examples: Vec<RequestExample>,
     /// Whether the task has sent a response since the update began to watch the port.
@@ -287,7 +284,7 @@ impl ProbeResult {
     }
 }
 
-tagged_enum!(Symptom { 0 Error, 1 Unanswered, 2 Delayed, 3 Miss, 4 Redirect });
+tagged_enum!(Symptom { 0 Error, 1 Unanswered, 2 Delayed, 3 Miss });
 tagged_struct! {
     Traffic optional {
         0 responses, 1 errors, 2 unanswered, 3 redirects, 4 client_errors, 5 misses, 6 delayed, 7 abandoned, 8 dropped,

@@ -310,9 +310,9 @@ pub struct UpdateSettings {
     pub block_if_no_pulses_after_ms: i32,
     /// Whether instances are killed only when the job's SLA policy allows it.
     pub sla_aware: bool,
-    /// `updateGroupSize` as submitted. Older clients read it.
+    /// `updateGroupSize` as submitted. Apache Aurora's clients read it.
     pub group_size: i32,
-    /// `waitForBatchCompletion` as submitted. Older clients read it.
+    /// `waitForBatchCompletion` as submitted. Apache Aurora's clients read it.
     pub wait_for_batch_completion: bool,
     /// Whether the update protects the job's availability. `None` if the user did not choose, so that a revert can.
     pub guarded: Option<bool>,

@@ -282,7 +282,7 @@ thrift_struct! {
     /// The arguments of `stageRecovery`.
     StageRecovery {
         1 backup_id "backupId": opt String,
-        // In place of `backupId`. It is not a flag, which an older scheduler would ignore.
+        // In place of `backupId`. It is not a flag, so that a lost field cannot cause a real restore.
         100 rehearsal_backup_id "rehearsalBackupId": opt String,
     }
 

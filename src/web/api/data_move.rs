@@ -68,7 +68,7 @@ impl Api {
         }
     }
 
-    /// COMPAT: to a client of 0.6.0, success means that the pin has moved.
+    /// Without `followsTask`, success means that the pin has moved.
     async fn await_move(&self, task: &TaskId) -> Result<(), Rejection> {
         let deadline = clock::now() + timeouts::DATA_MOVE;
         while clock::now() < deadline {

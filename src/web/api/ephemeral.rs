@@ -297,7 +297,7 @@ fn suggested_data_field(
         is_file: is_file(ephemeral),
     };
     if is_in_release_directory(ephemeral) {
-        // Only in edition 3 does a new data directory start with a copy of the files that it hides.
+        // Only with `clean_workdir` does a new data directory start with a copy of the files that it hides.
         if !next.has_clean_workdir || link.path.starts_with('/') {
             return None;
         }

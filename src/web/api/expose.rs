@@ -192,9 +192,9 @@ pub(super) fn blocked_port(
         let reason = reports
             .find(|it| it.port == port)
             .map(|it| it.reason.as_str());
-        let is_too_old = is_private && agent.profile.link_port.is_none();
-        let too_old = "only an agent of 0.6.0 or later reaches a private network; upgrade it";
-        Some((&agent.host, reason.or(is_too_old.then_some(too_old))?))
+        let is_unreachable = is_private && agent.profile.link_port.is_none();
+let no_link = "its agent found no free port for links, which a private network needs; free one and restart it";
+Some((&agent.host, reason.or(is_unreachable.then_some(no_link))?))
     });
     let (host, reason) = blocked.next()?;
     let others = blocked.count();

@@ -82,8 +82,8 @@ fn replacement(
     let mut notes = Vec::new();
     if let Some(unknown) = list(FormerState::Unidentified) {
         notes.push(format!(
-            "Warning: no former scheduler will be told to stand down, because {unknown} hangs, or has other keys or \
-             an older release, and may be leading. If a former scheduler runs or returns, {MOVE_LOG}"
+            "Warning: no former scheduler will be told to stand down, because {unknown} hangs, has other keys or \
+             cannot identify itself, and may be leading. If a former scheduler runs or returns, {MOVE_LOG}"
         ));
         return Ok(Review { record, notes });
     }

@@ -192,7 +192,7 @@ impl Api {
         Ok(respond::found(GetProblemsResult { problems, notes }))
     }
 
-    /// Points out that an installation from before 0.9.0 still serves the internet.
+    /// Points out that the scheduler serves the internet, although nobody has chosen that.
     fn public_access_note(&self) -> Option<api::Problem> {
         let listener = self.config.get().open_by_default_at?;
         if !listener.is_unspecified() && !is_public(listener) {
@@ -249,7 +249,7 @@ impl Api {
                     .obstacles
                     .contains_key(&(Capability::Isolation as u32));
                 let summary = if lacks_view {
-                    "cannot run all images and jobs of edition 2"
+                    "cannot run all images and isolated jobs"
                 } else {
                     "cannot run all images"
                 };

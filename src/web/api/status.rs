@@ -42,7 +42,7 @@ impl Api {
         });
         let has_full_key = args.role.is_some() && args.environment.is_some() && args.name.is_some();
         let context = Context {
-            // COMPAT: `deploy --prune` of 0.7.0 sends this request, and fails for any state but `healthy`.
+            // A caller that waits for one job must ask for the problems of its domains, which the job cannot fix.
             ignores_domains: has_full_key && args.counts_domains != Some(true),
             hidden: self.hidden(caller, keys.clone()).await?,
             tables: &tables,
@@ -107,7 +107,7 @@ fn problem(cause: &JobCause, shows_detail: bool) -> JobProblem {
         C::PortBlocked(_) => K::PortBlocked,
         C::Pending => K::Pending,
         C::RunFailed | C::CronFailed | C::CronMissed(_) => K::RunFailed,
-        // Scripts written for release 0.5.0 expect this kind for every recent failure.
+        // Scripts expect this kind for every recent failure.
         C::CrashLoop | C::NeverReady | C::Restarted => K::CrashLoop,
         C::ProcessRepeats => K::Restarted,
         C::Unreachable | C::ReplacementUnreachable | C::StopUnconfirmed => K::Unreachable,

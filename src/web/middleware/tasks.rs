@@ -312,8 +312,8 @@ async fn command(
     let (agent, limit, is_root) = (location.agent, limit(call.wait_ms), caller.is_root());
     let retry = (is_root && call.work.is_start()).then(|| TaskCall::RootCommand(call.clone()));
     let response = call_agent(app, agent.clone(), &TaskCall::Command(call), limit, caller).await;
-    // If root's command is rejected, retry within root's share of the host's limits. `RootCommand` is not sent first,
-    // because agents before 0.6.0 reject it.
+    // If root's command is rejected, retry within root's share of the host's limits. Until then, that share stays
+    // free.
     let (TaskResponse::Rejected(_), Some(retry)) = (&response, retry) else {
         return response;
     };

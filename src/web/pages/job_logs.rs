@@ -169,16 +169,9 @@ fn render_lines(context: &Context, lines: &[(&ScheduledTask, &LogLine)]) -> Mark
     }
 }
 
-/// COMPAT: agents before 0.7.0, which lack this capability, do not mask secrets if times are requested.
-fn masks_timed_output(app: &Shared, agent: &AgentId) -> bool {
-    let view = app.config.source.view();
-    let mut agents = view.agents.iter();
-    agents.any(|it| it.agent == *agent && it.profile.capabilities.has(Capability::Probes))
-}
-
 async fn read(app: Shared, agent: AgentId, task: Arc<ScheduledTask>, caller: Caller) {
     let mut query = tail_query(&task.id, LINES);
-    query.options.times = !task.config.runtime.has_secrets() || masks_timed_output(&app, &agent);
+    query.options.times = true;
     let (parts, state) = match call_agent(
         &app,
         agent,

@@ -186,7 +186,7 @@ impl TideAdapter {
 
     /// Responds to requests that must not reach a route.
     fn intercept(&self, request: &http1::Request) -> Option<http1::Response> {
-        // The codec has checked this, unless a follower of an older version forwarded the request.
+        // The codec has checked this, unless a follower forwarded the request.
         if let Some(max) = self
             .body_bytes_max(request.path())
             .filter(|it| request.body.len() > *it)

@@ -40,7 +40,7 @@ pub(crate) fn start(
     if source.agent == pin.agent {
         return move_to(step, job, instance, host, false);
     }
-    // With an older release on either host, the user copies the files.
+    // If either host lacks the isolation that the copy needs, the user copies the files.
     let can_both_copy = can_copy(source) && target.is_none_or(can_copy);
     if !can_both_copy {
         return move_to(step, job, instance, host, false);

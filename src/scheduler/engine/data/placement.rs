@@ -8,7 +8,7 @@ use crate::placement::room::{Claimant, Obstacle};
 use crate::step::Step;
 use aurora_base::clock::Now;
 use aurora_model::{
-    AgentId, Capability, DataClaim, InstanceId, ScheduleStatus, ScheduledTask, TaskConfig, TaskId,
+    AgentId, DataClaim, InstanceId, ScheduleStatus, ScheduledTask, TaskConfig, TaskId,
 };
 use aurora_policy::placement::{
     AgentHost, Demand, HostIndex, Limits, PendingReason, Rejection, evaluate,
@@ -79,10 +79,7 @@ pub(crate) fn pin(step: &mut Step<'_>, task: &ScheduledTask, agent: &AgentId, ho
 }
 
 /// Issues the next generation of its own directories to a task that was just assigned.
-pub(crate) fn issue(step: &mut Step<'_>, task: &ScheduledTask, agent_host: &AgentHost) {
-    if !checks_identity(agent_host) {
-        return;
-    }
+pub(crate) fn issue(step: &mut Step<'_>, task: &ScheduledTask) {
     let Some(pin) = step.tables.own_pin(task) else {
         return;
     };
@@ -97,10 +94,6 @@ pub(crate) fn issue(step: &mut Step<'_>, task: &ScheduledTask, agent_host: &Agen
     }
     pin.opener = Some(task.id.clone());
     store(step, pin);
-}
-
-pub(super) fn checks_identity(agent_host: &AgentHost) -> bool {
-    agent_host.supports(Capability::DataIdentity)
 }
 
 /// Returns what the agent must check in a task's directories.
@@ -285,10 +278,6 @@ impl Engine {
             );
         };
         check_shared(&self.head, &task.config, task.instance).map_err(|it| it.to_string())?;
-        // An agent that was rolled back to an older release would start the task on any copy.
-        if !pin.claims.is_empty() && !checks_identity(agent_host) {
-            return Err(Capability::DataIdentity.missing_reason().to_owned());
-        }
         if super::incoming::is_installing(&self.head, &task.config, task.instance) {
             return Err("it is being restored or moved".to_owned());
         }

@@ -1,12 +1,13 @@
 //! Tracks the copies of data directories that connected hosts have. Nothing is stored: agents report to each leader.
 
-use super::{placement::checks_identity, store};
+use super::store;
 use crate::step::Step;
 use crate::timers::Timer;
 use crate::view::View;
 use crate::{Effect, Engine, timeouts};
 use aurora_base::clock::{Instant, Now};
-use aurora_model::{AgentId, DataClaim, InstanceId, JobKey};
+use aurora_model::{AgentId, Capability, DataClaim, InstanceId, JobKey};
+use aurora_policy::placement::AgentHost;
 use aurora_protocol::data::{COPIES_PER_REPORT, DataCopy, DataKey, DataOrder};
 use aurora_protocol::driver::DriverCommand;
 use aurora_storage::{DataPin, DataPins, DataState};
@@ -167,7 +168,7 @@ impl Engine {
 
     fn schedule_survey(&mut self, now: Now, agent: &AgentId, delay: Duration) {
         let (due, at) = (&mut self.leader.surveys.due, now.mono + delay);
-        if !self.leader.hosts.get(agent).is_some_and(checks_identity) {
+        if !self.leader.hosts.get(agent).is_some_and(can_survey) {
             return;
         }
         // A stream of changes must not keep postponing the survey that the first one has scheduled.
@@ -195,7 +196,7 @@ impl Engine {
             .leader
             .hosts
             .get(&agent)
-            .filter(|it| it.connected && checks_identity(it))
+            .filter(|it| it.connected && can_survey(it))
         else {
             surveys.requested.remove(&agent);
             surveys.unanswered.remove(&agent);
@@ -286,6 +287,11 @@ fn is_superseded(copy: &DataCopy, pins: &DataPins, agent: &AgentId, host: &str) 
         return false;
     };
     claim.mismatch(Some((copy.id, copy.generation))).is_some()
+}
+
+/// A Mesos agent has no data directories.
+fn can_survey(agent_host: &AgentHost) -> bool {
+    agent_host.supports(Capability::DataIdentity)
 }
 
 /// Raises a pin to the generation of a copy, on whichever host it is. A directory without an identity in its pin takes

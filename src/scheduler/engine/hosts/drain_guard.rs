@@ -248,7 +248,7 @@ fn await_build(
     (is_waiting || progress.failure.is_some()).then_some(DrainHold::Build(progress.failure))
 }
 
-/// One suitable host is enough, because placement prefers it. An agent that cannot be probed counts as suitable.
+/// One suitable host is enough, because placement prefers it. A Mesos agent cannot be probed, and counts as suitable.
 fn await_probes(
     step: &mut Step<'_>,
     probes: &Builds,

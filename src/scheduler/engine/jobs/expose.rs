@@ -151,7 +151,7 @@ fn is_domain_move_unfinished(
 
 /// Checks the ports of other roles' jobs that are stopped or scaled to zero. Their clients must not reach this job.
 pub(crate) fn check_kept_ports(tables: &Tables, config: &TaskConfig) -> Result<(), PortConflict> {
-    // Earlier releases let a job take a stopped job's port. A job that already has one must remain deployable.
+    // In an old log, a job may have taken a stopped job's port. It must remain deployable.
     let own = tables.stored_record(&config.job).filter(|it| {
         it.is_idle()
             || tables.active_tasks_of_job(&config.job).next().is_some()

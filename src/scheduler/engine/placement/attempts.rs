@@ -263,7 +263,7 @@ impl Engine {
                 break;
             };
             step.assign(&task, &agent_host.agent, &agent_host.host, ports);
-            crate::data::issue(&mut step, &task, agent_host);
+            crate::data::issue(&mut step, &task);
             search.record_placement(agent_host);
             let agent = agent_host.agent.clone();
             self.leader.hosts.record_placement(&agent);

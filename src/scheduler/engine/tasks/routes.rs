@@ -165,13 +165,13 @@ impl Engine {
         hosts.into_iter().map(with_key).collect()
     }
 
-    /// Admits the hosts whose agent has no links. If a port is its own target, it also admits the hosts of the job's
+    /// Admits the hosts whose agent has no link port. If a port is its own target, it also admits the hosts of the job's
     /// instances, because the members of a database address each other that way.
     fn add_peers(&self, by_port: &mut BTreeMap<u16, Route>) {
         let hosts = self.leader.hosts.iter();
-        let older =
+        let unlinked =
             hosts.filter(|it| it.profile.link_port.is_none() && !self.is_retired(&it.agent));
-        let older: Vec<_> = older.map(|it| peer(&it.agent, &it.host)).collect();
+        let unlinked: Vec<_> = unlinked.map(|it| peer(&it.agent, &it.host)).collect();
         for task in self.committed.exposed_tasks() {
             let runtime = &task.config.runtime;
             let is_direct = |it: &&ExposedPort| runtime.bypasses_forwarder(it);
@@ -184,7 +184,7 @@ impl Engine {
             }
         }
         for route in by_port.values_mut() {
-            route.peers.extend_from_slice(&older);
+            route.peers.extend_from_slice(&unlinked);
         }
     }
 }
@@ -397,7 +397,7 @@ fn route_of<'a>(
     let route = by_port.entry(exposed.port).or_insert_with(|| Route {
         job: config.job.clone(),
         exposed: ExposedPort {
-            // Backends carry their own ports, and older agents would reject a table with these fields.
+            // Backends carry their own ports, and the route has `is_http`.
             target: None,
             is_http: false,
             ..exposed.clone()

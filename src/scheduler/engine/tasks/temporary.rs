@@ -175,7 +175,7 @@ pub(crate) fn launch(
     step.add_tasks(config, [instance].into_iter(), reason);
     if let Some(task) = step.tables.active_instance(&config.job, instance).cloned() {
         step.assign(&task, &host.agent, &host.host, ports);
-        data::issue(step, &task, host);
+        data::issue(step, &task);
     }
     Ok(())
 }

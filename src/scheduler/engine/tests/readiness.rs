@@ -78,10 +78,7 @@ fn fixed_port_admits_one_task_per_host() {
     let first = placed(&world);
     assert_eq!(Vec::from_iter(first.iter().map(|it| it.1)), [80]);
     let table = world.engine.poll_routes().unwrap();
-    assert_eq!(
-        table.routes[0].exposed.target, None,
-        "older agents reject the field"
-    );
+    assert_eq!(table.routes[0].exposed.target, None);
     for (port, target) in [(80, 81), (8001, 8000)] {
         let mut other = with_target(port, target);
         other.job = key("other");
@@ -186,14 +183,14 @@ fn unready_task_is_a_fallback_only_for_agents_with_links() {
 }
 
 #[test]
-fn closed_ports_admit_older_agents_and_the_members_of_a_job() {
+fn closed_ports_admit_agents_without_links_and_the_members_of_a_job() {
     let mut world = World::with(1, |it| it.closes_task_ports = true);
     let current = [Capability::Runtime, Capability::FixedPorts]
         .into_iter()
         .collect();
     for (agent, capabilities, link_port) in [
         ("a", current, Some(32_000)),
-        ("old", Default::default(), None),
+        ("unlinked", Default::default(), None),
     ] {
         let profile = &mut world.agents.entry(AgentId::new(agent)).or_default().profile;
         (profile.capabilities, profile.link_port) = (capabilities, link_port);
@@ -210,8 +207,11 @@ fn closed_ports_admit_older_agents_and_the_members_of_a_job() {
         |at: usize| Vec::from_iter(table.routes[at].peers.iter().map(|it| it.agent.as_str()));
     assert!(table.closes_task_ports);
     let hosts = Vec::from_iter(table.hosts.iter().map(|it| it.agent.as_str()));
-    assert_eq!(hosts, ["a", "old"]);
-    assert_eq!((peers(0), peers(1)), (vec!["a", "old"], vec!["old"]));
+    assert_eq!(hosts, ["a", "unlinked"]);
+    assert_eq!(
+        (peers(0), peers(1)),
+        (vec!["a", "unlinked"], vec!["unlinked"])
+    );
 }
 
 #[test]

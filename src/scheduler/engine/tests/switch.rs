@@ -126,18 +126,19 @@ impl Service {
     fn serve(&mut self, errors: &[(i64, u64)]) {
         let mut counts = Vec::new();
         for &(version, errors) in errors {
+            let traffic = Traffic {
+                responses: 100,
+                errors,
+                ..Traffic::default()
+            };
             counts.extend(
                 self.tasks(version, T::Running)
                     .iter()
                     .map(|it| TaskTraffic {
                         task: it.id.clone(),
                         port: 8000,
-                        traffic: Traffic {
-                            responses: 100,
-                            errors,
-                            ..Traffic::default()
-                        },
-                        total: Traffic::default(),
+                        traffic,
+                        total: traffic,
                         examples: Vec::new(),
                         has_responded: true,
                     }),

@@ -108,12 +108,7 @@ impl UpdatedJob<'_> {
                 found.evidence.has_old_responded |= count.has_responded;
             } else if self.is_on_trial(task) {
                 found.evidence.new += count.traffic;
-                // An agent of release 0.7.0 reports no total.
-                found.total += if count.total == Traffic::default() {
-                    count.traffic
-                } else {
-                    count.total
-                };
+                found.total += count.total;
                 found.examples.extend(&count.examples);
                 let outcomes = count.traffic.outcomes();
                 let suspicious = outcomes.total().saturating_sub(outcomes.succeeded);
@@ -295,10 +290,7 @@ impl UpdatedJob<'_> {
         }
         let mut list = Vec::new();
         for example in self.reports().examples {
-            // COMPAT: a host of 0.8.0 also reports requests that are no reason for a rollback.
-            if !matches!(example.symptom, Symptom::Miss | Symptom::Redirect) {
-                example.clone().add_to(&mut list);
-            }
+            example.clone().add_to(&mut list);
         }
         Some(list)
     }

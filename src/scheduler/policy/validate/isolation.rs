@@ -73,9 +73,7 @@ impl IsolationPolicy {
         }
         let required = format!("This cluster requires isolation for role {role}");
         if !config.container.has_image() && !config.runtime.is_isolated() {
-            return reject(format!(
-                "{required}. Set isolate=True, the default with edition = 2, and no setuid=True."
-            ));
+            return reject(format!("{required}. Set isolate=True, and no setuid=True."));
         }
         let mut paths = Vec::from_iter(config.runtime.host_paths().iter().map(String::as_str));
         // A local URI also exposes a host path, because the agent copies that file into the sandbox.

@@ -51,7 +51,7 @@ pub fn check(config: &TaskConfig) -> Result<(), Invalid> {
     let mut templates = runtime.files.iter().filter(|it| it.is_rendered);
     let has_task_files = templates.clone().next().is_some() || !runtime.secret_files.is_empty();
     let problem = if !runtime.has_clean_workdir {
-        "needs edition = 3, and no clean_workdir=False"
+        "needs clean_workdir=True"
     } else if !config.container.is_plain() {
         "cannot be used with an image or volumes. Give each path that the program writes a Data of its own"
     } else if data.of.is_none() && !config.is_service {

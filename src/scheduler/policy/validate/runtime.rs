@@ -33,19 +33,13 @@ impl Rules {
                 return Ok(());
             }
             if config.runtime.is_isolated() {
-                return reject(format!(
-                    "isolate=True, the default of edition 2, requires {EXECUTOR}."
-                ));
+                return reject(format!("isolate=True requires {EXECUTOR}."));
             }
             if !config.runtime.blocked.is_empty() {
-                return reject(format!(
-                    "network_allow=[], the default of edition 2, requires {EXECUTOR}."
-                ));
+                return reject(format!("network_allow=[] requires {EXECUTOR}."));
             }
             if config.runtime.has_clean_workdir {
-                return reject(format!(
-                    "clean_workdir=True, the default of edition 3, requires {EXECUTOR}."
-                ));
+                return reject(format!("clean_workdir=True requires {EXECUTOR}."));
             }
             if config.runtime.is_per_host {
                 return reject(format!("instances='per-host' requires {EXECUTOR}."));
@@ -219,13 +213,9 @@ fn check_for_mesos(runtime: &RuntimeConfig) -> Result<(), Invalid> {
              Set cpu, ram and disk on the job, and no burst.",
         );
     } else if runtime.is_isolated() {
-        return reject(
-            "isolate=True, the default of edition 2, is not supported on Mesos. Set isolate=False.",
-        );
+        return reject("isolate=True is not supported on Mesos. Set isolate=False.");
     } else if runtime.has_clean_workdir {
-        return reject(
-            "clean_workdir=True, the default of edition 3, is not supported on Mesos. Set clean_workdir=False.",
-        );
+        return reject("clean_workdir=True is not supported on Mesos. Set clean_workdir=False.");
     } else {
         return Ok(());
     };

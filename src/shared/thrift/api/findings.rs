@@ -56,7 +56,7 @@ impl FindingKind {
     }
 }
 
-// COMPAT: clients and schedulers of 0.7.0 have one field for each of four kinds. A new kind needs no such field.
+// The API also has one field for each of four kinds. A new kind needs no such field.
 impl PopulateJobResult {
     /// Creates a result with these findings.
     pub fn of_findings(items: Vec<Finding>) -> Self {
@@ -71,18 +71,9 @@ impl PopulateJobResult {
         }
     }
 
-    /// Returns the findings, from a scheduler of any version.
+    /// Returns the findings of a dry run.
     pub fn into_findings(self) -> Vec<Finding> {
-        if let Some(findings) = self.findings {
-            return findings.items;
-        }
-        let all = [
-            FindingKind::Build.with(self.build_note),
-            FindingKind::Isolation.with(self.isolation_note),
-            FindingKind::Domain.with(self.domain_warning),
-            FindingKind::Database.with(self.database_warning),
-        ];
-        all.into_iter().flatten().collect()
+        self.findings.unwrap_or_default().items
     }
 }
 
@@ -91,13 +82,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_of_older_releases_carry_the_same_findings() {
+    fn single_fields_repeat_the_findings() {
         let finding = |kind: &FindingKind| kind.with(Some(kind.to_string()));
         let items = Vec::from_iter(FindingKind::ALL[..4].iter().filter_map(finding));
-        let mut result = PopulateJobResult::of_findings(items.clone());
+        let result = PopulateJobResult::of_findings(items.clone());
         assert_eq!(result.database_warning.as_deref(), Some("DATABASE"));
-        assert_eq!(result.clone().into_findings(), items);
-        result.findings = None;
         assert_eq!(result.into_findings(), items);
     }
 

@@ -19,7 +19,7 @@ thrift_struct! {
         // Set by a dry run if the instances would not all find a host. The reason continues the job's name.
         100 misfit "misfit": opt Misfit,
         101 misfit_reason "misfitReason": opt String,
-        // This field and the next three duplicate `findings`, for older clients.
+        // This field and the next three repeat `findings`.
         102 build_note "buildNote": opt String,
         103 isolation_note "isolationNote": opt String,
         104 domain_warning "domainWarning": opt String,

@@ -100,7 +100,7 @@ thrift_struct! {
     SetSecret {
         1 key "key": opt SecretKey,
         2 value "value": opt SecretText,
-        // Replaces `value` in a dry run. An older scheduler would ignore a flag, and store the value.
+        // Replaces `value` in a dry run. It is not a flag, so that a lost field cannot store the value.
         3 dry_run_value "dryRunValue": opt SecretText,
     }
 

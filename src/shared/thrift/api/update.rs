@@ -76,7 +76,6 @@ thrift_struct! {
         100 guarded "guarded": opt bool,
         101 progress_deadline_secs "progressDeadlineSecs": opt i32,
         102 overlap "overlap": opt bool,
-        // False confirms that a job stops using the defaults of edition 2.
         103 switch "switch": opt bool,
         104 watch_traffic "watchTraffic": opt bool,
     }

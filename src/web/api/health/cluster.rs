@@ -407,7 +407,6 @@ fn certificate(facts: &Facts<'_>, subject: &Subject, expiry: Option<Timestamp>) 
 }
 
 fn version_skew(facts: &Facts<'_>, hosts: &[Host<'_>]) -> Option<Finding> {
-    const UNREPORTED: &str = "before 0.4.0";
     let own = facts.leader.version.as_str();
     let mut others = BTreeMap::<&str, Vec<&str>>::new();
     for host in hosts {
@@ -415,15 +414,10 @@ fn version_skew(facts: &Facts<'_>, hosts: &[Host<'_>]) -> Option<Finding> {
         let agent = host.record.and_then(|it| live_agent(facts.view, it));
         let agent = agent.filter(|it| it.connected && !facts.leader.uses_mesos);
         let versions = [
-            member.map(|it| it.version.as_deref().unwrap_or_default()),
+            member.and_then(|it| it.version.as_deref()),
             agent.map(|it| it.profile.version.as_str()),
         ];
         if let Some(version) = versions.into_iter().flatten().find(|it| *it != own) {
-            let version = if version.is_empty() {
-                UNREPORTED
-            } else {
-                version
-            };
             others.entry(version).or_default().push(&host.name);
         }
     }

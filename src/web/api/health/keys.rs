@@ -15,7 +15,7 @@ pub(crate) const SAVE_KEY: &str = "Copy replica.key from a scheduler, store it a
 /// Explains why a rotation has to wait.
 pub(crate) fn locked_out(keyless: &[String]) -> String {
     format!(
-        "New keys would lock out {}, which the cluster has no host key for. Upgrade and start the daemons there, or \
+        "New keys would lock out {}, which the cluster has no host key for. Start the daemons there, or \
          run 'aurora host remove' for hosts that are gone.",
         list(keyless.iter().map(String::as_str))
     )

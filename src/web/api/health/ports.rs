@@ -5,20 +5,14 @@ use super::cluster::list;
 use aurora_engine::view::View;
 use aurora_model::{JobKey, ProblemKind, ScheduleStatus};
 use aurora_storage::Tables;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Returns at most one finding per job. This visits every exposed task, unless all hosts close their ports.
 pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
     if view.quickstart_host().is_some() {
         return Vec::new();
     }
-    // Only agents of 0.6.0 or later have a link port. Older ones neither close ports nor report that.
-    let older = view
-        .agents
-        .iter()
-        .filter(|it| it.profile.link_port.is_none());
-    let older: BTreeSet<_> = older.map(|it| &it.agent).collect();
-    if view.closes_task_ports && view.open_ports.is_empty() && older.is_empty() {
+    if view.closes_task_ports && view.open_ports.is_empty() {
         return Vec::new();
     }
     let mut found = BTreeMap::new();
@@ -50,9 +44,6 @@ pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
                     it.reason.as_str(),
                     "Run that host's agent as root, with the package nftables",
                 ),
-                None if older.contains(agent) => {
-                    ("its agent is older than 0.6.0", "Upgrade that host")
-                }
                 None => continue,
             };
             let (ports, _) = found

@@ -50,7 +50,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> impl Iterator<Item = Finding> {
             FormerState::Live | FormerState::WithoutQuorum | FormerState::Unidentified => {
                 let finding = finding(
                     "responds but does not stand down, so jobs may run twice",
-                    "It has other keys or an older release. Stop aurora-scheduler there, move its db directory away, \
+                    "It has other keys, or cannot identify itself. Stop aurora-scheduler there, move its db directory away, \
                      and join the host again with 'aurora host invite'.",
                 );
                 Some(finding.critical_if(*state == FormerState::Live).after(timeouts::REPLAY_GRACE))

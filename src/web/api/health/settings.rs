@@ -17,32 +17,19 @@ fn name(setting: &SettingSummary) -> &str {
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut by_host = BTreeMap::<_, Vec<_>>::new();
     for setting in facts.leader.settings.iter().filter(|it| it.has_conflict) {
-        for exception in &setting.exceptions {
-            let key = (
-                exception.host.clone().unwrap_or_default(),
-                exception.value.is_some(),
-            );
-            by_host.entry(key).or_default().push(name(setting));
+        for exception in setting.exceptions.iter().filter(|it| it.value.is_some()) {
+            let host = exception.host.clone().unwrap_or_default();
+            by_host.entry(host).or_default().push(name(setting));
         }
     }
-    let findings = by_host.into_iter().map(|((host, has_flags), names)| {
+    let findings = by_host.into_iter().map(|(host, names)| {
         let names = list(names.into_iter());
-        let (summary, remedy) = if has_flags {
-            (
-                format!("flags on {host} differ from the cluster's settings: {names}"),
-                REMOVE_FLAGS,
-            )
-        } else {
-            (
-                format!("the agent on {host} is too old to apply the cluster's settings: {names}"),
-                "Upgrade that host.",
-            )
-        };
+        let summary = format!("flags on {host} differ from the cluster's settings: {names}");
         Finding::new(
             ProblemKind::FlagsDiffer,
             Subject::Host(host),
             &summary,
-            remedy,
+            REMOVE_FLAGS,
         )
     });
     findings.chain(unreadable(facts)).collect()

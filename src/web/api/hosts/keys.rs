@@ -1,6 +1,6 @@
 //! Methods that rotate the cluster's keys, and the revocation that follows a removal.
 
-use super::{connection, live_agent};
+use super::connection;
 use crate::health::cluster::list;
 use crate::health::keys::{SAVE_KEY, locked_out};
 use crate::respond::{self, Handled, Rejection};
@@ -68,24 +68,7 @@ impl Api {
                 ));
             }
         }
-        notes.extend(self.older_hosts_note());
         notes
-    }
-
-    /// The forwarders of 0.6.0 have only the shared key, and their agents send no contact report.
-    fn older_hosts_note(&self) -> Option<String> {
-        let view = self.scheduler.view();
-        let tables = self.scheduler.tables();
-        let agents = tables.hosts().filter_map(|it| live_agent(&view, it));
-        let down = agents.filter(|it| !it.connected && it.profile.link_port.is_some());
-        let older = down.filter(|it| !view.contacts.contains_key(&it.agent));
-        let names = Vec::from_iter(older.map(|it| it.host.as_str()));
-        (!names.is_empty()).then(|| {
-            format!(
-                "Start the agent on {}: its older release needs the new key to forward to and from other hosts.",
-                list(names.into_iter())
-            )
-        })
     }
 
     /// Waits briefly for the other hosts to reject a removed one, and names those that have not confirmed it.
@@ -114,8 +97,8 @@ impl Api {
                 .all(|it| connection(&view, it) == AgentConnection::Disconnected);
             if are_down || clock::now() >= deadline {
                 return Some(format!(
-                    "Not confirmed yet by {}: the removed host may still reach the exposed ports there. Start or \
-                     upgrade those agents, and repeat this command to check.",
+                    "Not confirmed yet by {}: the removed host may still reach the exposed ports there. Start \
+                     those agents, and repeat this command to check.",
                     list(hosts.iter().map(|it| it.host.as_str()))
                 ));
             }

@@ -67,7 +67,7 @@ fn invalid_schedule_is_rejected_with_the_reason() {
     assert!(seen.lock().expect("the lock is not poisoned").is_empty());
 }
 
-/// An older release accepted and stored such jobs.
+/// An old log may hold such jobs.
 #[test]
 fn stored_appc_jobs_cannot_be_scaled_or_started() {
     let with_image = || {

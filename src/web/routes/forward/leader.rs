@@ -2,7 +2,6 @@
 
 use super::is_read;
 use super::link::{self, Frame, Message, RequestHead, ResponseHead};
-use crate::routes;
 use crate::tide_adapter::TideAdapter;
 use crate::timeouts;
 use async_channel::Receiver;
@@ -107,8 +106,6 @@ async fn exchange(
     let body = receive_data(reader).await?;
     let watcher = DisconnectWatcher::default();
     let mut request = head.request(body, watcher.signal.clone())?;
-    // A follower of an older version forwards the target without normalizing it.
-    request.target = routes::normalize(request.target);
     let Some(reservation) = reserve(adapter, head, &request).await else {
         return respond(writer, Budget::rejection()).await;
     };

@@ -437,12 +437,9 @@ fn flags_differ_only_between_schedulers_that_report_them() {
 #[test]
 fn version_skew_names_the_hosts() {
     let mut cluster = Cluster::new();
-    cluster.set_agent(true, "");
+    cluster.set_agent(true, "2");
     let summary = cluster.evaluate(0).findings.remove(0).problem.summary;
-    assert_eq!(
-        summary,
-        "versions differ: 1 on the leader, before 0.4.0 on a"
-    );
+    assert_eq!(summary, "versions differ: 1 on the leader, 2 on a");
 }
 
 #[test]
@@ -475,7 +472,7 @@ fn private_network_is_blocked_on_a_host_without_links() {
         (Some(1), true, false),
     ] {
         let mut cluster = Cluster::new();
-        cluster.set_agent(true, "0.5.0");
+        cluster.set_agent(true, "1");
         let mut agent = cluster.view.agents[0].clone();
         agent.profile.capabilities = [aurora_model::Capability::Runtime].into_iter().collect();
         agent.profile.link_port = link_port;
