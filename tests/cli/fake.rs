@@ -216,7 +216,7 @@ fn read_request(reader: &mut impl BufRead) -> Option<(Option<String>, Option<Str
             "content-length" => length = value.parse().unwrap(),
             "accept" if value == "application/json" => {}
             "content-type" | "accept" => assert_eq!(value, "application/vnd.apache.thrift.binary"),
-            "user-agent" => assert_eq!(value, "Aurora V2"),
+            "user-agent" => assert!(value.starts_with("aurora/"), "{value}"),
             _ => {}
         }
     }

@@ -32,6 +32,8 @@ pub struct Caller {
     pub(super) via: Option<Arc<str>>,
     /// The `WWW-Authenticate` value that the response must carry after Kerberos authentication.
     pub final_token: Option<String>,
+    /// The `User-Agent` of an API call. It has no part in access decisions.
+    pub user_agent: Option<String>,
 }
 
 impl Caller {

@@ -25,7 +25,6 @@ impl Api {
         let description = respond::required(args.description.as_ref(), "description")?;
         let job = self.validate_job(description)?;
         self.check_exposed_ports(&job.task)?;
-        self.check_keeps_isolation(description, &job.task)?;
         if job.cron_schedule.is_some() {
             return Err(respond::invalid(
                 "Cron jobs may only be created/updated by calling scheduleCronJob.",

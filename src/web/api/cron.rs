@@ -23,7 +23,6 @@ impl Api {
         respond::asserted_key(description.key.as_ref())?;
         let job = self.validate_job(description)?;
         self.check_exposed_ports(&job.task)?;
-        self.check_keeps_isolation(description, &job.task)?;
         // The engine rejects an empty schedule with upstream's message.
         if let Some(text) = job.cron_schedule.as_deref().filter(|text| !text.is_empty())
             && let Err(error) = Schedule::parse_new(text)

@@ -114,9 +114,6 @@ impl Api {
         args: &PopulateJobConfig,
     ) -> Result<Command, respond::Rejection> {
         self.check_exposed_ports(&job.task)?;
-        if args.update_settings.is_none() || job.cron_schedule.is_some() {
-            self.check_keeps_isolation(&description, &job.task)?;
-        }
         let user = UNSECURE.to_owned();
         if let Some(schedule) = &job.cron_schedule {
             Schedule::parse_new(schedule).map_err(|error| respond::invalid(error.explained()))?;

@@ -28,6 +28,7 @@ mod inspection;
 mod invitations;
 mod isolation;
 mod media;
+mod outdated_client;
 mod overlap;
 mod problems;
 mod query;
@@ -302,6 +303,7 @@ impl Api {
     async fn dispatch(&self, by: Origin<'_>, request: Request) -> respond::Handled {
         use Request as R;
         use UpdateChange as To;
+        self.check_client(by.caller, &request).await?;
         let change = |to, key, message| self.change_update(by, to, key, message);
         Ok(match request {
             R::GetRoleSummary(_) => self.get_role_summary().await?.into(),

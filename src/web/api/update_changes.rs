@@ -5,9 +5,9 @@ use super::respond::{self, Rejection};
 use super::{Api, Origin, validate};
 use aurora_engine::command::Command;
 use aurora_engine::command::{UpdateChange, UpdateCommand, UpdateRequest};
-use aurora_model::{TaskConfig, UpdateKey};
+use aurora_model::UpdateKey;
 use aurora_policy::update::{check_metadata, check_settings};
-use aurora_storage::{JobState, Reply, ReplyResult};
+use aurora_storage::{Reply, ReplyResult};
 use aurora_thrift::api::*;
 use aurora_thrift::convert;
 use aurora_thrift::service::{PulseJobUpdate, StartJobUpdate};
@@ -88,36 +88,12 @@ impl Api {
         self.choose_network(&mut config);
         self.inherit_rebuild(request.task_config.as_ref(), &mut config);
         self.check_exposed_ports(&config)?;
-        let sets_switch = request.settings.iter().any(|it| it.switch.is_some());
-        if strict && !sets_switch && self.drops_edition(&config) {
-            return Err(respond::invalid(format!(
-                "Job {} uses switch, isolate or another default of edition = 2, and this update would drop that. \
-                 Use a client of version 0.7.0 or later. To drop it through the API, set switch to false.",
-                config.job
-            )));
-        }
         Ok(UpdateRequest {
             config: Arc::new(config),
             instance_count: count,
             settings,
             metadata,
         })
-    }
-
-    /// Whether an update to `config` without `switch` would have none of the fields that the job has from its edition.
-    /// A client of 0.6.0 takes `edition = 2` for a variable, and would drop them without notice.
-    pub(super) fn drops_edition(&self, config: &TaskConfig) -> bool {
-        let Some(record) = self.scheduler.tables().stored_record(&config.job).cloned() else {
-            return false;
-        };
-        let has_fields = |it: &TaskConfig| {
-            it.runtime.has_http_port() || it.runtime.has_build_steps() || it.runtime.is_restricted()
-        };
-        if has_fields(config) || *record.state() == JobState::Killed {
-            return false;
-        }
-        let current = record.current();
-        has_fields(&current.job.task) || current.settings.iter().any(|it| it.switch)
     }
 
     /// Converts a reply and its payload into a response.

@@ -228,7 +228,7 @@ impl Api {
             update: groups(&diff.update),
             unchanged: groups(&diff.unchanged),
             overlap: overlap.map(|(forecast, _)| forecast),
-            drops_edition: self.drops_edition(&request.config).then_some(true),
+            drops_edition: None,
             takes_over: aurora_engine::replaced_update(&tables, &request).map(|_| true),
             switch_room: overlap.and_then(|(_, room)| room).map(u32::cast_signed),
         }))

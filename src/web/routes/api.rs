@@ -12,7 +12,7 @@ use tide::{Request, Response};
 
 pub(super) async fn thrift(request: Request<Shared>) -> tide::Result {
     let incoming = extensions::incoming(&request);
-    let caller = access::caller(&request);
+    let caller = caller_of(&request, &incoming);
     let call = call_of(&caller, &incoming);
     let app = request.state();
     let mut response = to_response(app, app.config.api.serve(call).await);
@@ -54,11 +54,17 @@ pub(super) async fn to_help(_: Request<Shared>) -> tide::Result {
 pub(super) async fn json(request: Request<Shared>) -> tide::Result {
     let incoming = extensions::incoming(&request);
     let method = aurora_middleware::path::parameter(&request, "method")?;
-    let caller = access::caller(&request);
+    let caller = caller_of(&request, &incoming);
     let app = request.state();
     let call = call_of(&caller, &incoming);
     let reply = app.config.api.serve_json(&method, call).await;
     Ok(to_response(app, reply))
+}
+
+fn caller_of(request: &Request<Shared>, incoming: &extensions::Incoming) -> Caller {
+    let mut caller = access::caller(request);
+    caller.user_agent = incoming.headers.first("user-agent").map(str::to_owned);
+    caller
 }
 
 fn call_of<'a>(caller: &'a Caller, incoming: &'a extensions::Incoming) -> ApiCall<'a> {

@@ -1,11 +1,13 @@
 //! Clients that are older than their scheduler.
 
 use super::mixed_versions::stamped;
+use crate::ensemble::failover::Ensemble;
 use crate::ensemble::forward::{deploy_and_inspect, job, prepare, succeed};
 use aurora_base::version::feature_level;
-use aurora_harness::job::{create, id_of, tasks_with_retries};
+use aurora_harness::job::tasks_with_retries;
 use aurora_harness::releases;
-use aurora_harness::world::{AURORA, World, text, wait};
+use aurora_harness::world::{AURORA, World, role, text, wait};
+use serde_json::json;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -45,7 +47,7 @@ fn restore(world: &mut World, program: &Path, scheduler: &Path) -> String {
 
 fn assert_corruption_is_detected(world: &World, program: &Path) {
     let bytes = fs::read(world.path("saved")).unwrap();
-    // In the upload, the tables and a wrapped backup's placeholder.
+    // In the upload and in the tables.
     for at in [bytes.len() / 2, bytes.len() - 600, bytes.len() - 1] {
         let mut flipped = bytes.clone();
         flipped[at] ^= 1;
@@ -58,30 +60,14 @@ fn assert_corruption_is_detected(world: &World, program: &Path) {
     }
 }
 
-/// What the client of a release prints about the backups of a newer scheduler.
-struct Messages {
-    save: &'static str,
-    verify: &'static str,
-    /// Why `save` fails when the scheduler has lost an upload.
-    incomplete: &'static str,
-}
+/// The commit of 0.9.0.
+const PREVIOUS: &str = "c00c051";
 
-const WRAPPED: Messages = Messages {
-    save: "Do not restore it to older schedulers",
-    verify: ", 0 task(s), 2 Files upload(s)",
-    incomplete: "upgrade this client to 0.7.0",
-};
-
-const UNWRAPPED: Messages = Messages {
-    save: ", 2 task(s), 1 Files upload(s)",
-    verify: "to check that the backup has the uploads of all its jobs",
-    incomplete: "It lacks 1 Files upload(s). Upgrade this client",
-};
-
-fn old_client_works(commit: &str, messages: &Messages) {
-    let mut world = start(&format!("client-{commit}"), |_| AURORA.into());
+#[test]
+fn client_of_0_9_0_deploys_saves_and_restores() {
+    let mut world = start("client-previous", |_| AURORA.into());
     let (old, new) = (
-        releases::install(commit, &world.path("old")),
+        releases::install(PREVIOUS, &world.path("old")),
         Path::new(AURORA),
     );
     let run = |world: &World, program: &Path, line: &str| {
@@ -105,9 +91,12 @@ fn old_client_works(commit: &str, messages: &Messages) {
     }
 
     let saved = run(&world, &old, "backup save saved");
-    assert!(saved.contains(messages.save), "{saved}");
+    assert!(saved.contains(", 2 task(s), 1 Files upload(s)"), "{saved}");
     let verified = run(&world, &old, "backup verify saved");
-    assert!(verified.contains(messages.verify), "{verified}");
+    assert!(
+        verified.contains("to check that the backup has the uploads of all its jobs"),
+        "{verified}"
+    );
     let verified = run(&world, new, "backup verify saved");
     assert!(
         verified.contains(", 2 task(s), 1 Files upload(s)"),
@@ -125,7 +114,7 @@ fn old_client_works(commit: &str, messages: &Messages) {
         .output()
         .unwrap();
     assert!(
-        !rejected.status.success() && text(&rejected).contains(messages.incomplete),
+        !rejected.status.success() && text(&rejected).contains("It lacks 1 Files upload(s)"),
         "{}",
         text(&rejected)
     );
@@ -139,52 +128,90 @@ fn old_client_works(commit: &str, messages: &Messages) {
     assert!(again.contains("1 Files upload(s)"), "{again}");
 }
 
-#[test]
-fn client_of_0_5_0_deploys_saves_and_restores() {
-    old_client_works("aea4e6b", &WRAPPED);
-}
+const TOO_OLD: &str = "This client is too old for this cluster";
 
-#[test]
-fn client_of_0_6_0_deploys_saves_and_restores() {
-    old_client_works("7180edc", &WRAPPED);
-}
-
-#[test]
-fn client_of_0_7_0_deploys_saves_and_restores() {
-    old_client_works("90b6073", &UNWRAPPED);
-}
-
-#[test]
-fn client_of_0_8_0_deploys_saves_and_restores() {
-    old_client_works("1571d8e", &UNWRAPPED);
-}
-
-#[test]
-fn wrapped_backup_stops_no_task_of_an_old_scheduler() {
-    let source = start("wrapped-source", |_| AURORA.into());
-    let old = releases::install("7180edc", &source.path("old"));
-    succeed(&mut client(&source, &old, &["backup", "save", "saved"]));
-
-    let mut world = start("wrapped-target", |_| old.clone());
-    let pid = world.path("pid");
-    let line = format!("echo $$ > {}; exec sleep 1000", pid.display());
-    crate::ensemble::chaos::call_with_retries(&world, &create("kept", 1, true, &line), "kept");
-    wait("the process", || {
-        fs::read(&pid).is_ok_and(|it| !it.is_empty())
-    });
-    let task = id_of(&tasks_with_retries(&world)[0]);
-    fs::copy(source.path("saved"), world.path("saved")).unwrap();
-    let restored = restore(&mut world, &old, &old);
-    assert!(
-        restored.contains("Do not restore it to older schedulers"),
-        "{restored}"
+/// Writes a file with a short job, whose last arguments are `fields`.
+fn write_short_job(world: &World, first_line: &str, fields: &str) {
+    let role = role();
+    let file = format!(
+        "{first_line}\njobs = [Service(cluster='local', role='{role}', environment='prod', name='web', \
+         command='sleep 1000', update_config=UpdateConfig(watch_secs=1), {fields})]"
     );
-    wait("the agent's report", || {
-        let output = client(&world, &old, &["backup", "restore", "saved"]).output();
-        text(&output.unwrap()).contains(&task)
-    });
-    let pid = fs::read_to_string(pid).unwrap();
-    assert!(Path::new("/proc").join(pid.trim()).exists());
+    fs::write(world.path("short.aurora"), file).unwrap();
+}
+
+#[track_caller]
+fn assert_too_old(command: &mut Command) {
+    let output = command.output().unwrap();
+    assert!(
+        !output.status.success() && text(&output).contains(TOO_OLD),
+        "{command:?}: {}",
+        text(&output)
+    );
+}
+
+#[test]
+fn short_job_without_the_current_defaults_is_rejected() {
+    let world = start("outdated-clients", |_| AURORA.into());
+    let job = job();
+    for (commit, first_line) in [
+        ("7180edc", "edition = 2"),
+        ("1571d8e", "edition = 2"),
+        (PREVIOUS, ""),
+    ] {
+        let old = releases::install(commit, &world.path(commit));
+        write_short_job(&world, first_line, "");
+        assert_too_old(&mut client(&world, &old, &["deploy", "short.aurora"]));
+        assert_too_old(&mut client(
+            &world,
+            &old,
+            &["job", "create", &job, "short.aurora"],
+        ));
+    }
+    assert_eq!(tasks_with_retries(&world), []);
+}
+
+#[test]
+fn client_of_0_9_0_needs_edition_3_also_through_a_follower() {
+    let mut ensemble = Ensemble::new("outdated-follower");
+    for index in 0..3 {
+        let socket = ensemble.world.path(&format!("socket{index}"));
+        ensemble.flags = vec![format!("-local_socket={}", socket.display())];
+        ensemble.start(index);
+    }
+    ensemble.start_agent();
+    let follower = (ensemble.wait_for_leader() + 1) % 3;
+    let world = &ensemble.world;
+    let uri = format!("http://127.0.0.1:{}", ensemble.members[follower].http);
+    let clusters = json!([{"name": "local", "scheduler_uri": uri}]);
+    fs::write(world.path("clusters.json"), clusters.to_string()).unwrap();
+    let old = releases::install(PREVIOUS, &world.path("old"));
+    let client = |args: &[&str]| {
+        let mut command = client(world, &old, args);
+        command.env(
+            "AURORA_SCHEDULER_SOCKET",
+            world.path(&format!("socket{follower}")),
+        );
+        command
+    };
+    write_short_job(world, "", "");
+    assert_too_old(&mut client(&["deploy", "short.aurora"]));
+    write_short_job(world, "edition = 3", "isolate=False");
+    succeed(&mut client(&["deploy", "short.aurora"]));
+
+    // The client gives backup jobs the layout of Apache Aurora.
+    fs::write(
+        world.path("repository"),
+        "RESTIC_REPOSITORY=/srv/backups\nRESTIC_PASSWORD=swordfish\n",
+    )
+    .unwrap();
+    let secret = format!("local/{}/prod/backups", role());
+    let value = fs::File::open(world.path("repository")).unwrap();
+    succeed(client(&["secret", "set", &secret]).stdin(value));
+    let data = "isolate=False, data=Data('rows', backup=Backup(to=Secret('backups')))";
+    write_short_job(world, "edition = 3", data);
+    let plan = succeed(&mut client(&["deploy", "--dry-run", "short.aurora"]));
+    assert!(plan.contains("web-backup-rows"), "{plan}");
 }
 
 #[test]

@@ -475,7 +475,7 @@ pub(crate) fn config() -> ConfigBuilder<AgentScope> {
         .max_redirects_will_error(false)
         .timeout_connect(Some(timeouts::CONNECT))
         .timeout_recv_response(Some(timeouts::RESPONSE))
-        .user_agent("Aurora V2")
+        .user_agent(format!("aurora/{}", aurora_base::version::version()))
 }
 
 /// A response from a scheduler.

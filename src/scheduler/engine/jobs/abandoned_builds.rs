@@ -120,32 +120,11 @@ impl Engine {
             return now.mono.since(*at) < timeouts::BUILD_CLIENT_SILENCE;
         }
         // Recognize a client's build by its cause and not by its actor, which an anonymous client does not set.
-        let is_requested = |it: &ScheduledTask| {
-            it.events
-                .first()
-                .is_some_and(|it| it.cause == Some(Cause::CreateJob))
-        };
-        if !is_requested(task) {
+        if task.events.first().and_then(|it| it.cause) != Some(Cause::CreateJob) {
             return false;
         }
         let age = self.context.ages.of(now, started(task).unwrap_or_default());
         // The build or this leader is so new that the client's first heartbeat may not have arrived.
-        if age.min(now.mono.since(self.leader.leading_since)) < timeouts::BUILD_CLIENT_SILENCE {
-            return true;
-        }
-        // Every client that supports steps sends heartbeats, so this one is gone.
-        if task.config.runtime.has_build_steps() {
-            return false;
-        }
-        // A 0.6.0 client sends no heartbeats, so assume that it waits until a different build of the job is requested.
-        let mut all = self
-            .head
-            .temporary_tasks_of(self.head.owning_job(task.job()));
-        !all.any(|it| {
-            is_build(it)
-                && is_requested(it)
-                && started(it) > started(task)
-                && !has_same_build(&it.config, &task.config)
-        })
+        age.min(now.mono.since(self.leader.leading_since)) < timeouts::BUILD_CLIENT_SILENCE
     }
 }

@@ -227,18 +227,15 @@ fn build_ends_without_its_client() {
     };
     let mut world = cluster(&["a"]);
     world.submit(&request("j-build-old", build("one")));
-    world.skip(100);
-    assert_eq!(
-        hosts(&world, "j-build-old"),
-        ["a"],
-        "an old client sends no heartbeat"
-    );
+    world.skip(20);
+    assert_eq!(hosts(&world, "j-build-old"), ["a"]);
+    world.skip(20);
+    assert!(hosts(&world, "j-build-old").is_empty());
     world.submit(&request("j-build-new", build("two")));
     for _ in 0..5 {
         world.submit(&request("j-build-new", TemporaryKind::AwaitBuild(key("j"))));
         world.skip(20);
     }
-    assert!(hosts(&world, "j-build-old").is_empty());
     assert_eq!(hosts(&world, "j-build-new"), ["a"]);
     world.submit(&request("j-build-again", build("two")));
     world.submit(&request(

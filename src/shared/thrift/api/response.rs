@@ -128,7 +128,7 @@ thrift_struct! {
         100 overlap "overlap": opt OverlapForecast,
         // Set only if it has `switch`: how many replacements of a batch fit beside the old tasks.
         101 switch_room "switchRoom": opt i32,
-        // Set if the update is rejected unless it sets `switch`, to either value.
+        // Never set.
         102 drops_edition "dropsEdition": opt bool,
         // Set if the update would end the job's active one.
         103 takes_over "takesOver": opt bool,

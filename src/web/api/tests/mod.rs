@@ -4,6 +4,7 @@
 mod cron;
 mod entry;
 mod network;
+mod outdated_client;
 mod read;
 
 use super::*;
