@@ -4,7 +4,7 @@ use super::health::data_backups::{BackupJobs, is_changed_since, needs_backup, re
 use super::respond::{self, Handled, ReadResult, Rejection};
 use super::{Api, Origin};
 use aurora_engine::command::{Command, DataCommand};
-use aurora_model::{Backup, InstanceId, JobKey, TaskConfig};
+use aurora_model::{InstanceId, JobKey, TaskConfig};
 use aurora_storage::{DataPin, DataState, Tables};
 use aurora_thrift::api::{
     DataCopy, DataOrigin, DataStatus, DataUsage, ListData, ListDataResult, RemoveData,

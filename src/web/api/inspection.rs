@@ -1,6 +1,6 @@
 //! Has agents inspect running services, for the notes of `aurora doctor` and the warnings of a plan.
 //!
-//! Nothing is stored or sent to receivers. A host that is slow, disconnected or too old contributes no results.
+//! Nothing is stored or sent to receivers. A host that is slow or disconnected contributes no results.
 
 use super::Api;
 use crate::{ephemeral, timeouts};

@@ -6,9 +6,7 @@ use aurora_base::clock::Timestamp;
 use aurora_base::frame;
 use aurora_base::rng::Rng;
 use aurora_engine::command::{Command, IncomingTask, TemporaryCommand, TemporaryKind};
-use aurora_model::{
-    Backup, DataOrigin, Incoming, IncomingStep, JobKey, SiblingInstance, TaskConfig,
-};
+use aurora_model::{DataOrigin, Incoming, IncomingStep, JobKey, SiblingInstance, TaskConfig};
 use aurora_policy::temporary::name_prefix;
 use aurora_policy::validate::check_key_length;
 use aurora_storage::{JobRecord, JobState};

@@ -5,7 +5,7 @@ use super::{Api, Origin, Outcome};
 use aurora_base::clock;
 use aurora_engine::command::{Command, JobAction, JobCommand};
 use aurora_model::TaskConfig;
-use aurora_storage::{EarlierState, JobKind, JobVersion, Tables, VersionOutcome};
+use aurora_storage::{JobKind, JobVersion, Tables, VersionOutcome};
 use aurora_thrift::api::{
     self, GetJobVersionsResult, JobArguments, Misfit, ResponseCode, RevertJob, ScaleJob,
 };

@@ -43,8 +43,7 @@
     const part = await response.json();
     status.textContent = "";
     if (part.gap && view.textContent) append([["", "\n\u2014 lines are missing here: the log was rotated or truncated \u2014\n"]]);
-    // Agents before 0.5.0 send only the text.
-    if (part.text) append(part.spans ?? [["", part.text]]);
+    if (part.text) append(part.spans);
     style = part.style ?? style;
     const moved = part.next !== next;
     next = part.next;

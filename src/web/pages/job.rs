@@ -14,7 +14,7 @@ use aurora_api::health::{CauseKind, JobHealth};
 use aurora_middleware::access::caller;
 use aurora_middleware::path::parameter;
 use aurora_middleware::state::Shared;
-use aurora_model::{InstanceId, JobCondition, JobKey, ScheduledTask, TaskConfig};
+use aurora_model::{InstanceId, JobCondition, JobKey, ScheduledTask};
 use aurora_storage::{JobKind, JobState, UpdateRecord};
 use futures_lite::future::zip;
 use maud::{Markup, html};

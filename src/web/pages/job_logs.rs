@@ -13,7 +13,7 @@ use aurora_base::clock::Timestamp;
 use aurora_middleware::excerpts::{LogLine, LogTail};
 use aurora_middleware::state::Shared;
 use aurora_middleware::tasks::call_agent;
-use aurora_model::{AgentId, Capability, JobKey, ScheduleStatus, ScheduledTask};
+use aurora_model::{AgentId, JobKey, ScheduleStatus, ScheduledTask};
 use aurora_net::rt;
 use aurora_protocol::task_calls::{LogPart, LogState, TaskCall, TaskResponse};
 use aurora_storage::Tables;

@@ -29,7 +29,7 @@ pub(crate) use reports::{agent_up, handle_report};
 
 use crate::step::Step;
 use aurora_policy::update::InjectedBug;
-use aurora_storage::{DataPin, DataState, EarlierState, JobRecord, Op, Tables};
+use aurora_storage::{DataPin, DataState, JobRecord, Op, Tables};
 use std::sync::Arc;
 
 /// Stores a pin if it has changed, or removes it if it has no directory left.

@@ -5,7 +5,7 @@ use super::{pinned_among, store};
 use crate::step::{Reason, Step};
 use crate::tasks::temporary::launch;
 use aurora_model::{
-    AgentId, Backup, Capability, Incoming, IncomingStep, InstanceId, JobKey, ScheduleStatus,
+    AgentId, Capability, Incoming, IncomingStep, InstanceId, JobKey, ScheduleStatus,
 };
 use aurora_policy::placement::AgentHost;
 use aurora_policy::temporary::move_config;

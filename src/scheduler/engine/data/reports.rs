@@ -6,7 +6,7 @@ use crate::step::{Outgoing, Step};
 use crate::{Effect, Engine};
 use aurora_base::clock::Now;
 use aurora_model::{
-    AgentId, Capability, InstanceKey, RuntimeConfig, ScheduledTask, TaskId, TaskReport, TaskState,
+    AgentId, Capability, InstanceKey, ScheduledTask, TaskId, TaskReport, TaskState,
 };
 use aurora_policy::placement::AgentHost;
 use aurora_policy::update::InjectedBug;

@@ -13,7 +13,6 @@ use crate::{Engine, timeouts};
 use aurora_base::clock::Timestamp;
 use aurora_model::{
     Capability, Cause, JobKey, MaintenanceMode, ScheduleStatus, ScheduledTask, TaskConfig,
-    Temporary,
 };
 use aurora_policy::maintenance::remaining_ms;
 use aurora_policy::placement::AgentHost;

@@ -18,8 +18,8 @@ use crate::tasks::readiness::ReadinessUpdate;
 use crate::timers::Timer;
 use aurora_base::clock::Now;
 use aurora_model::{
-    AgentId, AgentProfile, AgentSession, AgentState, Cause, HostAttributes, Resources,
-    ScheduleStatus, ScheduledTask, TaskId, TaskReport, TaskState,
+    AgentId, AgentSession, AgentState, Cause, HostAttributes, Resources, ScheduleStatus,
+    ScheduledTask, TaskId, TaskReport, TaskState,
 };
 use aurora_policy::placement::{AgentHost, missing_user_reason};
 use aurora_protocol::driver::{AgentOffer, KnownTask, KnownWork};

@@ -5,7 +5,7 @@ use crate::commands::{check_not_updating, check_quota, check_size};
 use crate::step::{Outgoing, Reason, Step};
 use aurora_base::clock::Timestamp;
 use aurora_model::{
-    Backup, Cause, CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, InstanceId,
+    Cause, CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, InstanceId,
     JobConfiguration, JobKey, ScheduleStatus, ScheduledTask, TaskId,
 };
 use aurora_policy::cron::{

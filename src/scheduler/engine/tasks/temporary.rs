@@ -13,7 +13,7 @@ use crate::step::{Reason, Step};
 use crate::{Engine, timeouts};
 use aurora_base::clock::Now;
 use aurora_model::{
-    Cause, InstanceId, JobConfiguration, Resources, ScheduledTask, TaskConfig, TaskKind, Temporary,
+    Cause, InstanceId, JobConfiguration, Resources, ScheduledTask, TaskConfig, TaskKind,
 };
 use aurora_policy::placement::{AgentHost, Demand, mismatch};
 use aurora_policy::temporary::{EXECUTOR, build_config, incoming_config, run_config};

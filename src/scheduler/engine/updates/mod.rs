@@ -32,9 +32,7 @@ use super::tasks::readiness::ReadinessUpdate;
 use super::versions;
 use crate::command::UpdateCommand;
 use aurora_base::clock::{Instant, Now};
-use aurora_model::{
-    JobUpdate, UpdateAction, UpdateEvent, UpdateFailure, UpdateKey, UpdateSettings, UpdateStatus,
-};
+use aurora_model::{JobUpdate, UpdateAction, UpdateEvent, UpdateFailure, UpdateKey, UpdateStatus};
 use aurora_storage::Reply;
 use aurora_storage::{Op, UpdateOp};
 use std::collections::BTreeMap;

@@ -7,9 +7,7 @@ use crate::command::UpdateRequest;
 use crate::jobs::per_host;
 use crate::jobs::per_host::Connections;
 use crate::tasks::readiness::ReadinessUpdate;
-use aurora_model::{
-    InstanceConfig, JobKey, JobUpdate, UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus,
-};
+use aurora_model::{InstanceConfig, JobKey, JobUpdate, UpdateEvent, UpdateKey, UpdateStatus};
 use aurora_policy::quota;
 use aurora_policy::update::{Diff, diff, irrelevant_instances};
 use aurora_storage::{Op, ReplyResult, Tables, UpdateOp};

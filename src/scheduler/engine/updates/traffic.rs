@@ -7,8 +7,8 @@ use super::summary;
 use super::view::UpdatedJob;
 use aurora_base::clock::Now;
 use aurora_model::{
-    AgentId, ProbeResult, RequestExample, ScheduleStatus, ScheduledTask, Symptom, TaskReport,
-    TaskTraffic, Traffic, UpdateFailure, UpdateFailureCause,
+    AgentId, ProbeResult, RequestExample, ScheduleStatus, ScheduledTask, TaskReport, TaskTraffic,
+    Traffic, UpdateFailure, UpdateFailureCause,
 };
 use aurora_policy::update::{
     Evidence, InjectedBug, JobView, RECONNECT_GRACE, TurnOutcome, Verdict,

@@ -5,10 +5,10 @@ use crate::command::DeployCommand;
 use crate::commands;
 use crate::step::Step;
 use aurora_base::clock::Timestamp;
-use aurora_model::{Backup, JobKey};
+use aurora_model::JobKey;
 use aurora_storage::{
-    Application, DataPin, DeployedChange, EarlierState, JobKind, JobRecord, JobVersion, Reply,
-    ReplyCode, Tables, VersionOp,
+    Application, DataPin, DeployedChange, JobKind, JobRecord, JobVersion, Reply, ReplyCode, Tables,
+    VersionOp,
 };
 use std::sync::Arc;
 

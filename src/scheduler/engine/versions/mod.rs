@@ -21,8 +21,7 @@ use crate::command::{Command, UpdateCommand};
 use aurora_model::{JobConfiguration, JobKey, ScheduleStatus, UpdateKey, UpdateStatus};
 use aurora_policy::update::is_same_config;
 use aurora_storage::{
-    EarlierState, JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyResult, VersionOp,
-    VersionOutcome,
+    JobKind, JobRecord, JobState, JobVersion, Op, Reply, ReplyResult, VersionOp, VersionOutcome,
 };
 use std::sync::Arc;
 

@@ -6,9 +6,7 @@ use crate::commands;
 use crate::step::Step;
 use aurora_model::{InstanceRange, JobKey, UpdateStatus};
 use aurora_policy::update::InjectedBug;
-use aurora_storage::{
-    DeployedChange, EarlierState, JobKind, JobRecord, Reply, ReplyResult, Tables, UndoneJob,
-};
+use aurora_storage::{DeployedChange, JobKind, JobRecord, Reply, ReplyResult, Tables, UndoneJob};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -10,7 +10,6 @@ use aurora_base::format;
 use aurora_engine::view::{STOOD_DOWN, View};
 use aurora_model::{AgentState, HostAttributes, JobKey, MaintenanceMode, ProblemKind, Subject};
 use aurora_protocol::usage::DiskSpace;
-use aurora_storage::Alert;
 use aurora_thrift::api::{MemberRole, MemberSummary};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use aurora_base::clock::Timestamp;
 use aurora_engine::view::View;
 use aurora_model::{JobKey, ProblemKind, ScheduleStatus, Severity, TaskConfig, edge};
 use aurora_scheduler::usage::{Usage, UsageStore};
-use aurora_storage::{EarlierState, JobRecord, Tables};
+use aurora_storage::{JobRecord, Tables};
 use std::collections::BTreeSet;
 
 const CERTIFICATES_PER_WEEK_MAX: u32 = 5;

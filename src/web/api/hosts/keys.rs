@@ -11,7 +11,7 @@ use aurora_engine::command::{AdminCommand, KeyCommand};
 use aurora_model::{HostAttributes, settings};
 use aurora_net::rt;
 use aurora_scheduler::keys::KeyKeeper;
-use aurora_storage::keys::{HostKeyRecord, KeyOwner, KeyState};
+use aurora_storage::keys::{KeyOwner, KeyState};
 use aurora_thrift::api::{AgentConnection, ResponseCode, VerifyKey};
 use std::sync::Arc;
 
