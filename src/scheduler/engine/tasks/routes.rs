@@ -165,7 +165,7 @@ impl Engine {
         hosts.into_iter().map(with_key).collect()
     }
 
-    /// Admits the hosts whose agent has no link port. If a port is its own target, it also admits the hosts of the job's
+    /// Admits the hosts that have no link port. If a port is its own target, it also admits the hosts of the job's
     /// instances, because the members of a database address each other that way.
     fn add_peers(&self, by_port: &mut BTreeMap<u16, Route>) {
         let hosts = self.leader.hosts.iter();

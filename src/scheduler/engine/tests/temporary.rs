@@ -202,6 +202,11 @@ fn builds_and_runs_end_with_their_job() {
     ] {
         let mut world = cluster(&["a"]);
         let assert_ends = |world: &mut World, count: usize| {
+            start(
+                world,
+                "db-run-build-1",
+                TemporaryKind::AwaitBuild(key("db-run")),
+            );
             run_all(world);
             assert_eq!(names(world, S::Running).len(), count);
             assert_eq!(world.submit(&end).code, ReplyCode::Ok);
