@@ -444,11 +444,12 @@ impl<'w, 'a> Session<'w, 'a> {
         self.cluster(&key.cluster)?;
         let job = self.read_job(key, source)?;
         let job = self.with_tiers(&key.cluster, job)?;
+        super::plan::new_defaults::check_isolation(self, key, &job)?;
         self.hooks.set_job(&job, source.file, source.read_json);
         Ok(job)
     }
 
-    /// Fills in the tier of a job.
+    /// Fills in the tier of a job, and fits the job to its scheduler.
     pub(crate) fn with_tiers(&mut self, cluster: &str, mut job: LoadedJob) -> Outcome<LoadedJob> {
         let request = Request::GetTierConfigs(Box::new(NoArguments));
         let heading = "Failed to fetch the scheduler's tiers:";
@@ -470,9 +471,9 @@ impl<'w, 'a> Session<'w, 'a> {
                     "{key} has the unknown tier '{tier}'. Omit `tier`, or choose one of: {names}."
                 ));
             }
-            job.apply_tiers(&tiers.default_tier_name.unwrap_or_default(), &named);
+            job.apply_tiers(tiers.default_tier_name.as_deref().unwrap_or_default(), &named);
+            super::plan::support::fit(self, &mut job, &tiers)?;
         }
-        super::plan::support::check(self, &job)?;
         Ok(job)
     }
 

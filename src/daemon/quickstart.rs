@@ -429,7 +429,7 @@ impl Session<'_> {
         if !hidden.is_empty() {
             writeln!(
                 out,
-                "Jobs of edition 2 use the system's programs. They see these parts of your PATH"
+                "Isolated jobs use the system's programs. They see these parts of your PATH"
             )?;
             writeln!(out, "only if their `paths` have them: {hidden}\n")?;
         }

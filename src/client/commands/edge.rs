@@ -45,7 +45,7 @@ fn enable(session: &mut Session<'_, '_>, args: &EdgeEnable) -> Outcome {
     let config_file = directory.path().join("edge.json");
     std::fs::write(
         &config_file,
-        json!({"edition": 2, "application": "edge", "jobs": [job]}).to_string(),
+        json!({"application": "edge", "jobs": [job]}).to_string(),
     )
     .map_err(failed)?;
     deploy::deploy(
@@ -67,7 +67,8 @@ fn job(cluster: &str, excluded: &[String]) -> Value {
         format!("exec caddy run --watch --config {CONFIG_DIRECTORY}/Caddyfile"),
     ];
     // With `port` equal to `target`, clients bypass the forwarder, and Caddy sees their addresses.
-    let direct = |name, port| json!({"name": name, "port": port, "target": port, "public": true, "drain_secs": 0});
+    // No HTTP probe: Caddy answers only for the domains that it serves.
+    let direct = |name, port| json!({"name": name, "port": port, "target": port, "public": true, "drain_secs": 0, "http": false});
     let mut job = json!({
         "cluster": cluster,
         "role": ROLE,
@@ -76,6 +77,8 @@ fn job(cluster: &str, excluded: &[String]) -> Value {
         "service": true,
         "instances": RuntimeConfig::PER_HOST,
         "command": command.join("; "),
+        // A change of this job restarts the edge, which closes the connections of every site.
+        "clean_workdir": false,
         "env": {"XDG_DATA_HOME": STORAGE_DIRECTORY},
         "expose": [direct("http", HTTP_PORT), direct("https", HTTPS_PORT)],
     });

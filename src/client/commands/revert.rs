@@ -80,7 +80,7 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
     let last = changes.max_by_key(|change| change.timestamp_ms);
     let Some(last) = last.filter(|change| change.deploy_id.is_some()) else {
         return Err(CommandError::parameter(format!(
-            "The last deploy of {path} was not recorded, which needs edition = 2 or later. Name the job: aurora revert JOB"
+            "The last deploy of {path} was not recorded, which needs rollback_together=True. Name the job: aurora revert JOB"
         )));
     };
     let is_changed = |it: &GetJobVersionsResult| {

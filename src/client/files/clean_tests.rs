@@ -1,4 +1,4 @@
-//! Tests the uploads of edition 3: the files that Git excludes, and the splitting into parts.
+//! Tests the files that Git excludes from uploads, and the splitting into parts.
 
 use super::tests::directory;
 use super::*;

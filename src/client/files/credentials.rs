@@ -70,31 +70,6 @@ fn is_ignored(path: &Path) -> Option<bool> {
     Some(code == 0)
 }
 
-/// Returns the paths in a directory that only the user's global rules or `.git/info/exclude` make Git ignore.
-pub(super) fn only_locally_ignored(directory: &Path) -> BTreeSet<String> {
-    let list = |rules: &str| {
-        let arguments = [
-            "ls-files",
-            "-z",
-            "--others",
-            "--ignored",
-            "--directory",
-            rules,
-        ];
-        git_paths(directory, &arguments)
-    };
-    let shared = list("--exclude-per-directory=.gitignore");
-    let all = list("--exclude-standard");
-    let mut paths = &all - &shared;
-    // Git also lists a directory that is not ignored itself, if all its contents are. The contents then follow the
-    // directory in sorted order.
-    let next_of = |path: &String| all.range::<String, _>(path..).nth(1);
-    paths.retain(|it| !it.ends_with('/') || !next_of(it).is_some_and(|next| next.starts_with(it)));
-    // Git prints `./` if the directory itself is ignored.
-    paths.remove("./");
-    paths
-}
-
 /// Returns the printable paths that a Git command prints with `-z`, or none if it fails.
 pub(crate) fn git_paths(directory: &Path, arguments: &[&str]) -> BTreeSet<String> {
     try_git_paths(directory, arguments).unwrap_or_default()

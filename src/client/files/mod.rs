@@ -62,7 +62,6 @@ pub(crate) fn pack(
     let key = job.key.clone();
     let has_steps = wire_runtime(&job.config).is_some_and(|it| it.build_steps.is_some());
     let has_parts = job.job["clean_workdir"] == true;
-    let is_clean = job.job["clean_upload"] == true;
     let items = job.job["files"].as_array().cloned().unwrap_or_default();
     let mut packed = |given: &str, to: Option<&str>, uses_gitignore: bool| {
         let mut tree = Tree::new(base, given)?;
@@ -72,10 +71,7 @@ pub(crate) fn pack(
         if let Some(to) = to {
             tree = tree.moved(to)?;
         }
-        tree = tree.without(&outputs)?;
-        if is_clean {
-            tree = tree.cleaned(job_file)?;
-        }
+        tree = tree.without(&outputs)?.cleaned(job_file)?;
         cached_or_packed(session, &key, tree)
     };
     for item in &items {
@@ -107,7 +103,7 @@ pub(crate) fn pack(
     }
     // A directory among the inputs of a step must not bring back what the upload omits.
     let has_uploads = items.iter().any(|it| it["path"].is_string());
-    let uses_gitignore = items.iter().any(|it| it["gitignore"] == true) || is_clean && !has_uploads;
+    let uses_gitignore = items.iter().any(|it| it["gitignore"] == true) || !has_uploads;
     for (at, step) in build_steps(&job.job).to_vec().iter().enumerate() {
         for given in strings(&step["inputs"]) {
             let failed = |reason| invalid(&key, &format!("Build input '{given}': {reason}"));

@@ -26,7 +26,6 @@ const EXAMPLES_MAX: usize = 5;
 enum Hazard {
     Credential,
     Database,
-    LocallyIgnored,
     NotFetched,
     Link,
     Shebang,
@@ -48,11 +47,6 @@ impl Hazard {
                 "SQLite databases that Git ignores",
                 "Every task would start with these local contents. Exclude them with Files(..., gitignore=True) or in \
                  .auroraignore, and declare the database with Data",
-            ),
-            Self::LocallyIgnored => (
-                "files that only your own Git settings ignore",
-                "An upload applies only .gitignore files, so that it is the same everywhere. List them there, or in \
-                 .auroraignore",
             ),
             Self::NotFetched => (
                 "placeholders of Git LFS or empty submodules",
@@ -138,21 +132,9 @@ impl Contents {
             Ok(())
         })?;
         if tree.uses_gitignore && tree.source.is_dir() {
-            if !tree.has_clean_upload() {
-                contents.report_locally_ignored(tree);
-            }
             contents.omission = contents.omitted_tracked_files(tree);
         }
         Ok(archive.contents.get_or_init(|| contents))
-    }
-
-    fn report_locally_ignored(&mut self, tree: &Tree) {
-        let ignored = credentials::only_locally_ignored(&tree.source);
-        let ignored = BTreeSet::from_iter(ignored.iter().map(|it| tree.target.join(it)));
-        let uploaded = self.nodes.iter().filter(|it| ignored.contains(&it.0));
-        for source in Vec::from_iter(uploaded.map(|it| tree.source_of(&it.0))) {
-            self.report(Hazard::LocallyIgnored, tree, &source);
-        }
     }
 
     /// Describes the files that Git tracks, and that only a `.gitignore` keeps out of the archive.

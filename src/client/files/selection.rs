@@ -44,19 +44,13 @@ impl Selection {
         }
     }
 
-    /// Makes `.gitignore` files apply, for a job file in the directory `base`.
-    pub(super) fn use_git(&mut self, base: &Path) -> Result<(), String> {
-        self.git = Some(git_files_above(base, &self.real_source)?.0);
-        Ok(())
-    }
-
-    /// Runs Git instead of reading `.gitignore` files, for the parts of the upload that are in a checkout.
-    pub(super) fn delegate_to_git(&mut self, omits_dependencies: bool) -> Result<(), String> {
+    /// Applies Git's rules, for a job file in the directory `base`. Git itself decides in a checkout, and `.gitignore`
+    /// files elsewhere.
+    pub(super) fn use_git(&mut self, base: &Path, omits_dependencies: bool) -> Result<(), String> {
+        let files = self.git.insert(git_files_above(base, &self.real_source)?.0);
         if omits_dependencies {
             self.extra_patterns = &ignore::DEPENDENCY_DIRECTORIES;
-            self.git
-                .get_or_insert_default()
-                .push(IgnoreFile::dependencies());
+            files.push(IgnoreFile::dependencies());
         }
         let source = &self.real_source;
         // `enter` runs Git at the root of a checkout. If a checkout ignores the whole source, its rules do not apply to

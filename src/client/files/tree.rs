@@ -35,7 +35,7 @@ pub(super) struct Tree {
     pub uses_gitignore: bool,
     /// Whether a large tree is split into several archives.
     pub has_parts: bool,
-    /// The job file to leave out, set by `clean_upload`. The directories in this path are not symlinks.
+    /// The job file to leave out. The directories in this path are not symlinks.
     job_file: Option<PathBuf>,
     /// If set, the only sandbox paths that are visited.
     only: Option<BTreeSet<PathBuf>>,
@@ -115,7 +115,7 @@ impl Tree {
         Ok(self)
     }
 
-    /// Applies `clean_upload`: leaves out the job file, and runs Git to find the ignored files of a checkout.
+    /// Leaves out the job file, and decides whether Git's rules apply.
     pub(super) fn cleaned(mut self, job_file: &Path) -> Result<Self, String> {
         let base = self.base.canonicalize().map_err(at(&self.base))?;
         self.job_file = Some(base.join(job_file.file_name().unwrap_or_default()));
@@ -131,10 +131,6 @@ impl Tree {
             self.uses_gitignore = !is_ignored && self.has_files()?;
         }
         Ok(self)
-    }
-
-    pub(super) fn has_clean_upload(&self) -> bool {
-        self.job_file.is_some()
     }
 
     /// Whether the tree has files other than placeholders such as `.gitkeep`, which are all that `dist/*` would leave.
@@ -204,7 +200,7 @@ impl Tree {
             target: &self.target,
             metadata: &metadata,
         };
-        if !self.uses_gitignore || self.has_clean_upload() && !selection.is_in_checkout() {
+        if !self.uses_gitignore || !selection.is_in_checkout() {
             return self.descend(
                 &root,
                 &self.name,
@@ -274,8 +270,7 @@ impl Tree {
                 .any(|name| it == *name)
         });
         let omits_dependencies = self.omits_dependencies && !names_dependencies;
-        let delegates_to_git = self.uses_gitignore && self.has_clean_upload();
-        if omits_dependencies && !delegates_to_git {
+        if omits_dependencies && !self.uses_gitignore {
             selection.add_default(IgnoreFile::dependencies());
         }
         selection.enter(&self.base, Path::new(""))?;
@@ -283,10 +278,7 @@ impl Tree {
             selection.enter(&self.base.join(name), name)?;
         }
         if self.uses_gitignore {
-            selection.use_git(&self.base)?;
-        }
-        if delegates_to_git {
-            selection.delegate_to_git(omits_dependencies)?;
+            selection.use_git(&self.base, omits_dependencies)?;
         }
         Ok(selection)
     }

@@ -18,7 +18,7 @@ mod tiers;
 pub use loader::Loader;
 pub(crate) use python::EvaluatedJob;
 pub use rules::JobFile;
-pub(crate) use rules::{EDITION_HINT, backup_job_names, has_image, split_image, templates};
+pub(crate) use rules::{backup_job_names, has_image, split_image, templates};
 pub(crate) use source::Source;
 
 use crate::files::Archive;

@@ -1,12 +1,13 @@
-//! Facts about how a job was written, for the warnings.
+//! Facts about how a job was written, for the warnings and the plan.
 
 use std::collections::BTreeSet;
 
 /// What a job's configuration does not show, or shows only after its files are packed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Source {
-    /// Whether the file's edition has the warnings about likely mistakes.
+    /// Whether the job gets the warnings about likely mistakes. Apache Aurora's jobs often have those on purpose.
     pub warns_about_mistakes: bool,
+    pub omitted: OmittedFields,
     /// The `image` field, which the long form has as a container.
     pub image: Option<String>,
     pub has_string_command: bool,
@@ -35,6 +36,14 @@ pub(crate) struct Source {
     pub lacks_dump_service: bool,
     /// The file, line and path of the `notify` field.
     pub notify_location: String,
+}
+
+/// Which fields the file leaves to their defaults, among those that depend on the cluster or the deployed job.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OmittedFields {
+    pub isolate: bool,
+    pub clean_workdir: bool,
+    pub network_allow: bool,
 }
 
 #[derive(Clone, Debug)]

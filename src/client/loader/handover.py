@@ -24,7 +24,7 @@ _file: Dict[str, Any] = {}
 
 
 def set_edition(edition: Any) -> None:
-    """Records the file's variable `edition`, which older files may use for any kind of value."""
+    """Records the file's variable `edition`, which files of Apache Aurora may use for any kind of value."""
     _file.clear()
     if edition is not None:
         is_number = type(edition) in (int, float) and abs(edition) < 2**53

@@ -14,11 +14,10 @@ import sys
 from typing import Any, Container, Dict, Iterable, Iterator, Mapping, Optional, Tuple
 
 _EXAMPLE = "jobs = [Service(name='web', files='.', command='./serve --port $PORT', expose=8000)]"
-_INIT = 'Run "aurora init" to create one, or write app.aurora like this:\n    edition = 3\n    ' + _EXAMPLE
+_INIT = 'Run "aurora init" to create one, or write app.aurora like this:\n    ' + _EXAMPLE
 _CRON = "jobs = [Job(name='report', cron_schedule='0 3 * * *', files='.', command='./report')]"
 _IMAGE = (
     "Write app.aurora like this:\n"
-    "    edition = 3\n"
     "    jobs = [Service(name='web', image='nginx:1.27', expose=Expose('http', 8000, target=80))]"
 )
 
@@ -163,13 +162,10 @@ def for_missing_file(file: str) -> str:
     return 'change to the directory of your job file, or create one with "aurora init"'
 
 
-def misspelled_settings(names: Mapping[str, Any]) -> Iterator[str]:
+def misspelled_setting(names: Mapping[str, Any], setting: str, kind: type) -> Iterator[str]:
     """Yields a warning for each variable that differs only in case from a setting that the file lacks."""
     for name, value in names.items():
-        setting = name.lower()
-        has_right_type = setting == "edition" and type(value) is int or setting == "application" and type(value) is str
-        # Files of Apache Aurora may have a constant APPLICATION of their own.
-        if has_right_type and setting not in names and (setting == "edition" or "edition" in names):
+        if name.lower() == setting and type(value) is kind and setting not in names:
             yield "%s does not set the file's %s; write %s = %r" % (name, setting, setting, value)
 
 

@@ -23,7 +23,7 @@ Answer:
         "edition": NUMBER | TEXT | false,     only if the file has that variable; false for other types
         "problem": [FIELD, TEXT] | null}, ...],     a reference that cannot be followed
      "hooks": [NAME, ...],
-     "mistakes": [TEXT, ...],        warnings that the client shows if the edition asks for them
+     "mistakes": [TEXT, ...],        warnings that the client shows unless a job is Apache Aurora's
      "application": TEXT | null}     the file's variable `application`; empty unless it is an ASCII string
 
 FIELD is a path such as ".task.resources.cpu", whose line gave the attribute; with a dot at its end it
@@ -90,16 +90,17 @@ class Loader(object):
         self._hooks = hooks.listed(names.get("hooks"), file)
         self._are_made = False
         handover.set_edition(names.get("edition"))
-        for warning in hints.misspelled_settings(names):
+        for warning in hints.misspelled_setting(names, "edition", int):
             sys.stderr.write("Warning: %s: %s\n" % (file, warning))
         jobs = handover.jobs_of(names, file, request.get("bindings") or [])
         self._jobs = jobs or []
         mistakes = []
-        if jobs and "edition" in names:
+        if jobs:
             unused = hints.unused(place.source_of(file), schema.Job._fields)
             mistakes = ["%s:%d: %s" % (file, line, warning) for line, warning in unused]
+            mistakes += ["%s: %s" % (file, it) for it in hints.misspelled_setting(names, "application", str)]
         application = names.get("application")
-        # Older files may use the variable for something else, which must not fail their loading.
+        # Files of Apache Aurora may use the variable for something else, which must not fail their loading.
         is_name = type(application) is str and all(ord(char) < 128 for char in application)
         return {
             "application": application if is_name or application is None else "",

@@ -4,7 +4,7 @@ In that file, each struct maps its attributes to "Type", "required Type" or ["Ty
 a primitive or defined earlier; "[Type]" is a list, "{Type}" a map with string keys, and "One | Other" a choice.
 "Type..." is one value or a list. A list in place of a struct is an Enum.
 
-The prefix "extension" marks an attribute that Apache Aurora does not have. Older files use the same names for their
+The prefix "extension" marks an attribute that Apache Aurora does not have. Its files use the same names for their
 own bindings and attributes, so references never resolve to an extension. A struct that has only extensions takes
 positional arguments, and an extension that is a list also takes a single value.
 """

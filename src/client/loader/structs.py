@@ -142,7 +142,7 @@ class Struct(Object, metaclass=StructMeta):
         for key, value in data.items():
             field = cls._fields.get(key)
             if field is not None and field.is_extension:
-                # Older files rely on such a key being dropped as unknown.
+                # Files of Apache Aurora rely on such a key being dropped as unknown.
                 text = " WARN] %s.json_load ignores %r; pass strict=True to read it\n"
                 sys.stderr.write(text % (cls.__name__, key))
             elif field is not None:

@@ -18,8 +18,6 @@ pub(crate) struct Loaded {
     pub jobs: Vec<(ClusterJob, LoadedJob)>,
     /// The batch jobs to run in any case.
     pub rerun: BTreeSet<ClusterJob>,
-    /// Whether the file has the short form, but no edition.
-    pub lacks_edition: bool,
 }
 
 /// Evaluates the file once and returns the selected jobs in file order. Other jobs may be invalid.
@@ -90,7 +88,6 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome<Load
         application,
         jobs: jobs.into_iter().map(with_tier).collect::<Result<_, _>>()?,
         rerun,
-        lacks_edition: file.lacks_edition,
     })
 }
 

@@ -9,7 +9,7 @@ pub(crate) mod fit;
 pub(crate) mod image_users;
 pub(crate) mod load;
 pub(crate) mod network;
-mod new_defaults;
+pub(crate) mod new_defaults;
 pub(crate) mod notes;
 pub(crate) mod overlap;
 pub(crate) mod pin;

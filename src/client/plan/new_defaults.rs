@@ -1,38 +1,102 @@
-//! Describes what changes for a job's program when the job gets the defaults of a newer edition.
+//! What changes for a deployed job's program when the job gets the defaults of aurora's kind.
 
-use crate::jobfile::has_image;
+use super::current::{current_job, current_settings, current_version};
+use super::step::Step;
+use crate::exit::{CommandError, Outcome};
+use crate::jobfile::{LoadedJob, has_image};
+use crate::key::ClusterJob;
+use crate::session::Session;
+use crate::task::{job_runtime, wire_runtime};
 use aurora_model::{RuntimeConfig, workdir};
-use serde_json::Value;
+use aurora_thrift::api::JobConfiguration;
+use aurora_thrift::convert::task_config;
 
-/// Returns the plan's notes on the change from `old` to `new`. `job` is the job file's form of `new`.
-pub(super) fn notes(old: &RuntimeConfig, new: &RuntimeConfig, job: &Value) -> Vec<String> {
-    let mut notes = Vec::new();
-    if new.has_clean_workdir && !old.has_clean_workdir {
+/// Fails if only a default would isolate a job that has been running with the host's files.
+pub(crate) fn check_isolation(
+    session: &mut Session<'_, '_>,
+    key: &ClusterJob,
+    job: &LoadedJob,
+) -> Outcome<()> {
+    let is_isolated = wire_runtime(&job.config).is_some_and(|it| it.isolation.is_some());
+    if !is_isolated || !job.source.omitted.isolate {
+        return Ok(());
+    }
+    let versions = super::current::versions(session, key)?.unwrap_or_default();
+    if !current_version(&versions).is_some_and(sees_host) {
+        return Ok(());
+    }
+    // A removed job keeps only its versions.
+    if versions.application.is_none()
+        && !versions.is_stopped
+        && current_job(session, key)?.is_none()
+    {
+        return Ok(());
+    }
+    Err(CommandError::failure(format!(
+        "{key} is deployed without isolation, and would now be isolated. It would no longer see its files in /var/tmp, \
+         its home or /srv, and what it writes to /var/tmp would be deleted with each task. Add isolate=False to the \
+         job to keep it as it is. Or add isolate=True, with paths=[...] for the directories that it needs."
+    )))
+}
+
+fn sees_host(job: &JobConfiguration) -> bool {
+    let task = job.task_config.as_ref().and_then(|it| task_config(it).ok());
+    !job_runtime(job).is_isolated() && !task.is_some_and(|it| it.container.has_image())
+}
+
+/// Returns the plan's notes on the change from `old` to the step's job.
+pub(super) fn notes(old: &RuntimeConfig, step: &Step) -> Vec<String> {
+    let (new, job) = (&step.completed, &step.job.job);
+    // Only a job of aurora's kind sets `clean_workdir`. One that already has it changes only by the user's edits.
+    if job["clean_workdir"].is_null() || old.has_clean_workdir {
+        return Vec::new();
+    }
+    let mut notes = port_notes(old, new);
+    if new.has_clean_workdir {
         notes.extend(layout_notes(old, new, has_image(job)));
-        let mut files = job["files"].as_array().into_iter().flatten();
-        if job["clean_upload"] == true && files.any(|it| it["gitignore"] == true) {
-            let note = "uploads leave out the job file and what Git ignores; --list-files shows the difference";
-            notes.push(note.to_owned());
-        }
     }
-    // Older editions do not set `clean_workdir`, and change a port only if the user has edited the port.
-    if !job["clean_workdir"].is_null() && !old.has_clean_workdir {
-        notes.extend(port_note(old, new));
-    }
+    let mut add = |is_changed: bool, text: &str| notes.extend(is_changed.then(|| text.to_owned()));
+    let mut files = job["files"].as_array().into_iter().flatten();
+    add(
+        new.has_clean_workdir && files.any(|it| it["gitignore"] == true),
+        "uploads leave out the job file and what Git ignores; --list-files shows the difference",
+    );
+    add(
+        old.build.is_some() && new.has_build_steps(),
+        "the build runs once for all hosts, among the uploaded files. build_once=False runs it on each host",
+    );
+    add(
+        old.has_private_network() && old.blocked.is_empty() && !new.blocked.is_empty(),
+        "the job can no longer connect to its host or to cloud metadata, unless network_allow lists them",
+    );
+    let settings = step.versions.as_ref().and_then(current_settings);
+    add(
+        job["update_config"]["switch"] == true && settings.is_some_and(|it| it.switch != Some(true)),
+        "old and new tasks run side by side during the watch, and failed requests roll a release back. \
+         UpdateConfig(overlap=False) stops the old tasks first",
+    );
     notes
 }
 
-fn port_note(old: &RuntimeConfig, new: &RuntimeConfig) -> Option<String> {
-    let [before, after] = [old, new].map(|it| it.expose.iter().find(|port| port.name == "http"));
-    let (before, after) = before.zip(after)?;
-    let port = after.port;
-    if after.is_http && !before.speaks_http() {
-        return Some(format!(
-            "port {port} must now speak HTTP. For another protocol, add http=False to its Expose"
-        ));
+fn port_notes(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
+    let mut notes = Vec::new();
+    for after in &new.expose {
+        let Some(before) = old.expose.iter().find(|it| it.name == after.name) else {
+            continue;
+        };
+        let (name, port) = (&after.name, after.port);
+        if after.is_http && !before.speaks_http() {
+            notes.push(format!(
+                "port {port} must now speak HTTP. For another protocol, write Expose('{name}', {port}, http=False)"
+            ));
+        } else if before.target.is_none() && after.target == Some(port) {
+            notes.push(format!(
+                "the task now listens on port {port} itself. To keep an assigned port, pass it \
+                 {{{{thermos.ports[{name}]}}}}"
+            ));
+        }
     }
-    let is_now_fixed = before.target.is_none() && after.target == Some(port);
-    is_now_fixed.then(|| format!("the task now listens on port {port} itself. To keep an assigned port, add http=False to its Expose"))
+    notes
 }
 
 fn layout_notes(old: &RuntimeConfig, new: &RuntimeConfig, has_image: bool) -> Vec<String> {

@@ -214,6 +214,7 @@ impl Step {
             self.job.config.clone(),
             deployment,
         )?;
+        super::new_defaults::check_isolation(session, &self.key, &self.job)?;
         let step = Self {
             completed: runtime(&wanted),
             is_rerun: self.is_rerun,
@@ -308,9 +309,7 @@ impl Step {
             .map(|it| runtime_config(wire_runtime(it)))
         {
             Some(Ok(old)) => {
-                let job = &self.job.job;
-                self.hints
-                    .extend(super::new_defaults::notes(&old, &self.completed, job));
+                self.hints.extend(super::new_defaults::notes(&old, self));
                 major_changes(&self.key.job, &old, &self.completed)
             }
             _ => public_changes(&RuntimeConfig::default(), &self.completed),
@@ -320,15 +319,6 @@ impl Step {
     pub(crate) fn count(&self) -> u32 {
         let fixed = u32::try_from(self.job.config.instance_count).unwrap_or(0);
         self.per_host_count.unwrap_or(fixed)
-    }
-
-    /// Whether the step changes a service that would switch its traffic with edition 2.
-    pub(crate) fn could_switch(&self) -> bool {
-        let update = &self.job.job["update_config"];
-        matches!(self.action, Action::Create | Action::Update)
-            && update["overlap"] == true
-            && update["guarded"] != false
-            && update["switch"].is_null()
     }
 
     /// Returns the request that updates a service.

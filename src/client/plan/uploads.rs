@@ -22,10 +22,8 @@ pub(crate) fn check(session: &mut Session<'_, '_>, mut step: Step) -> Outcome<St
 /// Warns about files that leave the upload, where the user may not expect the job to lose them.
 fn newly_ignored_warning(session: &mut Session<'_, '_>, step: &Step) -> Option<String> {
     let current = step.versions.as_ref().and_then(current_version)?;
-    // A version with a clean working directory has been deployed with this edition before.
-    let is_new_edition =
-        step.job.job["clean_upload"] == true && !job_runtime(current).has_clean_workdir;
-    let remedy = if is_new_edition {
+    // A version without a clean working directory may have been uploaded with the files that Git ignores.
+    let remedy = if !job_runtime(current).has_clean_workdir {
         "If the job needs one that Git ignores, name it or its directory, as in files=['.', 'dist']."
     } else if step.runtime.kept_workdir()?.of.is_none() {
         "The deploy deletes them from the working directory, unless the program has changed them. To keep them, first \

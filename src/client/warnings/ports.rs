@@ -28,7 +28,7 @@ pub(super) fn unused_exposed_ports(job: &Job<'_>) -> Vec<String> {
             messages.push(format!(
                 "port {port} is forwarded to {{{{thermos.ports[{name}]}}}}, which no cmdline or env uses. \
                  The task becomes ready only if it listens there, not on {port}; for a fixed port, set `target`. \
-                 With edition = 3, $PORT is the first port of `expose`, unless `env` sets it."
+                 In a job with `command`, $PORT is the first port of `expose`, unless `env` sets it."
             ));
         }
     }

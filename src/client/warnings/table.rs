@@ -25,7 +25,7 @@ pub const TABLE: &[Warning] = &[
     },
     Warning {
         name: "literal-variable",
-        text: "a value in `env` has `$NAME`, which nothing expands; not in edition 1",
+        text: "a value in `env` has `$NAME`, which nothing expands; not in a job with only a `task`",
         output: Output::Sentence,
         repeat: Repeat::OnChange(command::literal_variables_differ),
         check: Check::Many(command::literal_variables),

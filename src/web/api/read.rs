@@ -139,6 +139,7 @@ impl Api {
         respond::found(GetTierConfigResult {
             default_tier_name: Some(tiers.default_name().to_owned()),
             tiers: all.collect(),
+            uses_mesos: Some(self.config.get().rules.is_mesos),
         })
     }
 

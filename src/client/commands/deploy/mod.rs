@@ -8,7 +8,6 @@ pub(super) mod undo;
 use crate::args::Deploy;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::files;
-use crate::jobfile::EDITION_HINT;
 use crate::key::ClusterJob;
 use crate::plan::application::Leftover;
 use crate::plan::cron_job;
@@ -16,7 +15,6 @@ use crate::plan::step::{Action, Kind, Step};
 use crate::plan::{
     application, data, fit, image_users, load, notes, render, secrets, sequence, settings, uploads,
 };
-use crate::render::layout::Color;
 use crate::session::Session;
 use crate::timeouts;
 use crate::transport::scheduler::Retry;
@@ -38,7 +36,6 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         .map_or(timeouts::ROLLOUT, |it| Duration::from_secs(it.0));
     check_options(args, timeout)?;
     let file = load::jobs(session, args)?;
-    let lacks_edition = file.lacks_edition;
     let (mut steps, mut leftovers) = plan_all(session, args, file, timeout)?;
     for leftover in leftovers
         .iter_mut()
@@ -51,10 +48,7 @@ pub(crate) fn deploy(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome {
         "leftovers",
         render::leftovers_json(&leftovers, args.prune, 0),
     );
-    let mut plan = render::plan(&steps, &leftovers, args.prune);
-    if lacks_edition && steps.iter().any(Step::could_switch) {
-        plan.push((Color::Plain, format!("  Note: {EDITION_HINT}")));
-    }
+    let plan = render::plan(&steps, &leftovers, args.prune);
     session.ctx.print_colored(&plan);
     if args.list_files {
         uploads::list(session, &steps)?;

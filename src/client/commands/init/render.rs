@@ -28,7 +28,7 @@ pub(super) fn job_file(
     project: &Project,
     jobs: &[Job],
 ) -> String {
-    let mut text = format!("edition = 3\napplication = '{application}'\n\n");
+    let mut text = format!("application = '{application}'\n\n");
     let env = render_variables(application, project);
     if !env.is_empty() {
         text += &format!("env = {{\n{env}}}\n\n");

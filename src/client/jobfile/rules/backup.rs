@@ -59,7 +59,7 @@ pub(super) fn derive(owner: &Value, key: &LoadedKey, places: &SourceMap) -> Vec<
                 ),
                 problem: None,
                 omits_key: false,
-                edition: 1.into(),
+                edition: Value::Null,
             });
         }
     }
@@ -85,6 +85,9 @@ fn cron_job(owner: &Value, key: &LoadedKey, data: &Value) -> Value {
         "stop_signal": "INT",
         "timeout_secs": TIMEOUT_SECS,
         "isolate": true,
+        // restic needs no working directory, and a failed deploy must not take a backup away.
+        "clean_workdir": false,
+        "update_config": {"rollback_together": false},
         "env": {Backup::VARIABLE: {"name": backup["to"]["name"]}},
         "data": [{"name": name, "of": key.name, "backup": backup}],
         "constraints": constraints,

@@ -152,7 +152,7 @@ fn resources(job: &Value, ports: &[String]) -> Result<Vec<Resource>, ValidationE
     if got.is_null() {
         return Err(ValidationError::new(
             ".task.resources",
-            "is required and not set; with edition = 3 at the top of the file, it is optional",
+            "is required and not set; a job with `command` instead of processes needs none",
         ));
     }
     let cpu = got["cpu"].as_f64().unwrap_or_default();

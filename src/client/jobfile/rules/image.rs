@@ -47,9 +47,6 @@ pub(super) fn apply_defaults(job: &mut Value) -> Result<(), ValidationError> {
         job["task"]["name"] = ImageProcess::NAME.into();
     }
     job["task"]["processes"] = json!([]);
-    if job["task"]["resources"].is_null() {
-        job["task"]["resources"] = json!({"cpu": 0.25, "ram": 512 << 20, "disk": 1 << 30});
-    }
     if job.get("lifecycle").is_none() {
         job["lifecycle"] = json!({});
     }

@@ -31,7 +31,7 @@ pub(super) fn convert(job: &Value) -> Result<Option<Isolation>, ValidationError>
     if job["isolate"].is_null() && !paths.is_empty() {
         return Err(ValidationError::new(
             ".paths",
-            "needs isolate=True, the default from edition = 2 on",
+            "needs isolate=True",
         ));
     }
     if job["isolate"] != true {

@@ -6,10 +6,10 @@
 mod backup;
 mod checks;
 mod convert;
-mod edition;
 mod equivalents;
 mod image;
 mod isolation;
+mod kind;
 mod node;
 mod ports;
 mod pyjson;
@@ -28,16 +28,16 @@ mod update;
 mod tests;
 
 pub(crate) use backup::backup_job_names;
-pub(crate) use edition::HINT as EDITION_HINT;
 pub(crate) use image::{has_image, split as split_image};
 pub(super) use node::ValidationError;
 pub(super) use render::Binding;
 
+use super::source::OmittedFields;
 use super::source_map::SourceMap;
 use super::{FileError, FileErrorKind, LoadError, LoadResponse, LoadedJob, LoadedKey};
 use aurora_model::RuntimeConfig;
 use aurora_model::job_data::{JobData, predecessors};
-use edition::Edition;
+use kind::JobKind;
 use node::Node;
 use render::{Renderer, UnboundRef};
 use serde_json::Value;
@@ -71,7 +71,8 @@ struct Job {
     node: Node,
     /// Whether `instances` is 'per-host', for which `node` has the default number.
     is_per_host: bool,
-    edition: Edition,
+    kind: JobKind,
+    omitted: OmittedFields,
     source_map: SourceMap,
     problem: Option<ValidationError>,
 }
@@ -107,8 +108,6 @@ pub struct JobFile {
     pub(crate) omits_keys: bool,
     /// Whether a job is in the default environment because neither it nor the command names one.
     pub(crate) has_default_environment: bool,
-    /// Whether a job has a string `command`, and the file has no `edition`.
-    pub(crate) lacks_edition: bool,
     /// Error message to use if there are no jobs.
     pub(super) empty_message: &'static str,
 }
@@ -129,7 +128,6 @@ impl JobFile {
             application: None,
             omits_keys: false,
             has_default_environment: false,
-            lacks_edition: false,
             empty_message: "`jobs` is empty; list a job in it, or run 'aurora remove JOB' to remove a deployed one",
         };
         let mut backups = Vec::new();
@@ -150,16 +148,15 @@ impl JobFile {
     /// Adds a job, and returns its backup jobs.
     fn add(&mut self, mut given: RawJob) -> Result<Vec<RawJob>, LoadError> {
         let (at, name) = (self.jobs.len(), &self.name);
-        let omits_key = given.omits_key || KEY_PARTS.iter().any(|it| given.value[it].is_null());
-        self.omits_keys |= omits_key;
-        self.lacks_edition |= given.edition.is_null() && given.value["command"].is_string();
-        if at == 0 && edition::is_other_variable(&given.edition) {
+        self.omits_keys |= given.omits_key || KEY_PARTS.iter().any(|it| given.value[it].is_null());
+        if at == 0 && kind::is_other_variable(&given.edition) {
             self.warnings
-                .push(format!("Warning: {name}: {}", edition::IGNORED));
+                .push(format!("Warning: {name}: {}", kind::IGNORED));
         }
-        let edition = Edition::of(&given.edition)
+        let kind = JobKind::of(&given.value, &given.edition)
             .map_err(|message| LoadError::in_file(FileErrorKind::Type, message, name, None))?;
-        let expanded = short::apply_defaults(&mut given.value, omits_key, edition);
+        let omitted = source::omitted_fields(&given.value);
+        let expanded = short::apply_defaults(&mut given.value, kind);
         runtime::apply_exposed_defaults(&mut given.value);
         let is_per_host = given.value["instances"] == RuntimeConfig::PER_HOST;
         if is_per_host {
@@ -167,7 +164,8 @@ impl JobFile {
         }
         let mut job = Job {
             is_per_host,
-            edition,
+            kind,
+            omitted,
             at,
             root: given.root,
             node: Node::List(Vec::new()),
@@ -186,13 +184,9 @@ impl JobFile {
         Ok(backups)
     }
 
-    /// Adds the loader's warnings about unused definitions, if the file's edition has them.
+    /// Adds the loader's warnings about likely mistakes, unless the file has a job of Apache Aurora.
     pub(super) fn warn_about_mistakes(&mut self, mistakes: &[String]) {
-        if self
-            .jobs
-            .first()
-            .is_some_and(|it| it.edition.warns_about_mistakes)
-        {
+        if self.jobs.iter().all(|it| it.kind == JobKind::Aurora) {
             self.warnings
                 .extend(mistakes.iter().map(|it| format!("Warning: {it}")));
         }
@@ -369,7 +363,8 @@ impl JobFile {
         checks::check_identifiers(&whole).map_err(invalid)?;
         warnings.extend(renderer.warnings.iter().map(|it| job.describe(it)));
         let key = self.key_of(job);
-        let mut source = source::read(&whole, job.edition);
+        let mut source = source::read(&whole, job.kind);
+        source.omitted = job.omitted;
         source.notify_location = job.field_location(".notify");
         short::expand(&mut whole).map_err(invalid)?;
         runtime::normalize_stop_signals(&mut whole).map_err(invalid)?;

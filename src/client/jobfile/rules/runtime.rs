@@ -160,7 +160,7 @@ pub(super) fn config(
 }
 
 fn convert_build(job: &Value, config: &mut RuntimeConfig) -> Result<(), ValidationError> {
-    const REMEDY: &str = "unless the job has build_once=True, the default from edition = 2 on";
+    const REMEDY: &str = "unless the job has build_once=True";
     match build_steps(job) {
         [] => {}
         steps if job["build_once"] == true => {

@@ -3,8 +3,8 @@
 //! It only adds defaults. The result is a job in the long form, which loads again to the same request.
 
 use super::convert::{items, text};
-use super::edition::Edition;
-use super::image::runs_as_built;
+use super::image::{has_image, runs_as_built};
+use super::kind::JobKind;
 use super::node::ValidationError;
 use super::runtime::{SHORT_WATCH_SECS, normalize_signal};
 use super::schema::{self, Kind, Schema};
@@ -32,8 +32,8 @@ fn has_processes(job: &Value) -> bool {
 }
 
 /// Whether a job gets the defaults of a string `command`, which a second process should not take away.
-fn has_command_defaults(job: &Value, edition: Edition) -> bool {
-    has_command(job) || edition.has_short_tasks && has_processes(job)
+fn has_command_defaults(job: &Value, kind: JobKind) -> bool {
+    kind == JobKind::Aurora && (has_command(job) || has_processes(job))
 }
 
 /// Sets an unset member. A parent of the wrong type is left for the schema to report.
@@ -48,50 +48,44 @@ fn take(job: &mut Value, name: &str) -> Option<Value> {
 }
 
 /// Applies the defaults that do not depend on references, before the job is matched against the schema.
-pub(super) fn apply_defaults(
-    job: &mut Value,
-    omits_key: bool,
-    edition: Edition,
-) -> Result<(), ValidationError> {
+pub(super) fn apply_defaults(job: &mut Value, kind: JobKind) -> Result<(), ValidationError> {
     if !job.is_object() {
         return Ok(());
     }
-    let lists = |job: &Value| ["files", "data", "expose"].map(|it| job[it].clone());
-    let given = lists(job);
     wrap_single_values(job, schema::job());
     super::equivalents::check_notation(job)?;
-    expand_items(job, edition);
-    if edition.builds_once && !job["build"].is_null() {
-        set_default(job, "build_once", true);
+    expand_items(job, kind);
+    apply_upload_defaults(job)?;
+    if kind == JobKind::Aurora {
+        apply_task_defaults(job);
     }
-    if edition.isolates && !super::image::has_image(job) {
-        set_default(job, "isolate", true);
-    }
-    if edition.has_clean_workdir {
-        set_default(job, "clean_workdir", true);
-    }
-    if edition.has_clean_upload {
-        apply_upload_defaults(job);
-    }
-    if edition.blocks_traffic && super::image::has_image(job) && job["network"] != "host" {
-        set_default(job, "network_allow", json!([]));
-    }
-    // The short form lifts the limits of omitted resources. Without an edition, an image job that uses none of its
-    // notation keeps the default limits of earlier releases.
-    let is_short = has_command_defaults(job, edition)
-        || (omits_key || lists(job) != given || !edition.reserves_cpu) && runs_as_built(job)
-        || RESOURCES.iter().any(|it| !job[it].is_null());
-    if has_command_defaults(job, edition) {
+    if has_command_defaults(job, kind) {
         apply_command_defaults(job)?;
     }
-    apply_update_defaults(job, edition);
+    apply_update_defaults(job, kind);
     if items(&job["domain"]).next().is_some() {
         apply_domain_defaults(job);
     }
-    if is_short {
-        reserve(job, edition)?;
+    // The short form lifts the limits of omitted resources.
+    if has_command_defaults(job, kind)
+        || kind == JobKind::Aurora && runs_as_built(job)
+        || RESOURCES.iter().any(|it| !job[it].is_null())
+    {
+        reserve(job, kind)?;
     }
     Ok(())
+}
+
+fn apply_task_defaults(job: &mut Value) {
+    set_default(job, "clean_workdir", true);
+    if !job["build"].is_null() {
+        set_default(job, "build_once", true);
+    }
+    if !has_image(job) {
+        set_default(job, "isolate", true);
+    } else if job["network"] != "host" {
+        set_default(job, "network_allow", json!([]));
+    }
 }
 
 fn wrap_single_values(parent: &mut Value, schema: &Schema) {
@@ -133,7 +127,7 @@ fn struct_items<'j>(job: &'j mut Value, list: &str) -> impl Iterator<Item = &'j 
 }
 
 /// Turns paths, names and port numbers into structs.
-fn expand_items(job: &mut Value, edition: Edition) {
+fn expand_items(job: &mut Value, kind: JobKind) {
     scalars(job, "files").for_each(|it| *it = json!({"path": it}));
     scalars(job, "data").for_each(|it| *it = json!({"name": it}));
     for data in struct_items(job, "data") {
@@ -143,7 +137,7 @@ fn expand_items(job: &mut Value, edition: Edition) {
     }
     // An image's own command cannot learn an assigned port, so the exposed port is also its target.
     let is_fixed = runs_as_built(job) && !has_command(job);
-    let speaks_http = edition.has_http_ports && !super::image::has_image(job);
+    let speaks_http = kind == JobKind::Aurora && !has_image(job);
     let mut is_http = !is_fixed && items(&job["expose"]).all(|it| it["name"] != "http");
     for port in scalars(job, "expose") {
         let name = if std::mem::take(&mut is_http) {
@@ -154,7 +148,7 @@ fn expand_items(job: &mut Value, edition: Edition) {
         *port = json!({"name": name, "port": port});
         apply_port_defaults(port, is_fixed, speaks_http);
     }
-    if edition.has_defaults_for_named_ports {
+    if kind == JobKind::Aurora {
         let source = job.to_string();
         for port in struct_items(job, "expose") {
             let name = text(&port["name"]).unwrap_or_default();
@@ -174,12 +168,17 @@ fn apply_port_defaults(port: &mut Value, is_fixed: bool, speaks_http: bool) {
     }
 }
 
-fn apply_upload_defaults(job: &mut Value) {
-    set_default(job, "clean_upload", true);
+fn apply_upload_defaults(job: &mut Value) -> Result<(), ValidationError> {
+    if job["clean_upload"] == false {
+        let message = "cannot be False. Remove it, and add a line such as !app.aurora to .auroraignore to upload the \
+                       job file. Files(..., gitignore=False) uploads what Git ignores";
+        return Err(ValidationError::new(".clean_upload", message));
+    }
     // The items of `files` without a `path` are secrets.
     for upload in struct_items(job, "files").filter(|it| !it["path"].is_null()) {
         set_default(upload, "gitignore", true);
     }
+    Ok(())
 }
 
 fn apply_command_defaults(job: &mut Value) -> Result<(), ValidationError> {
@@ -216,16 +215,16 @@ fn apply_domain_defaults(job: &mut Value) {
     }
 }
 
-fn apply_update_defaults(job: &mut Value, edition: Edition) {
+fn apply_update_defaults(job: &mut Value, kind: JobKind) {
     let is_exposed = text(&job["expose"][0]["name"]).is_some();
     // Do not default to `overlap` for a job that cannot use it, or every plan of an update would warn.
     let can_overlap = !is_assumed_exclusive(job);
-    if has_command_defaults(job, edition) && is_exposed && can_overlap && !has_writable_volume(job)
+    if has_command_defaults(job, kind) && is_exposed && can_overlap && !has_writable_volume(job)
     {
         set_default(&mut job["update_config"], "overlap", true);
     }
     let update = &job["update_config"];
-    if edition.switches && can_overlap && update["overlap"] == true && update["guarded"] != false {
+    if kind == JobKind::Aurora && can_overlap && update["overlap"] == true && update["guarded"] != false {
         set_default(&mut job["update_config"], "switch", true);
     }
     if job["update_config"]["switch"] == true {
@@ -236,19 +235,19 @@ fn apply_update_defaults(job: &mut Value, edition: Edition) {
             set_default(update, "batch_size", instances);
         }
     }
-    if has_command_defaults(job, edition) {
+    if has_command_defaults(job, kind) {
         set_default(&mut job["update_config"], "watch_secs", SHORT_WATCH_SECS);
     }
-    if edition.rolls_back_together {
+    if kind == JobKind::Aurora {
         set_default(&mut job["update_config"], "rollback_together", true);
     }
 }
 
-/// Whether the edition defaults assume that the job's old and new tasks cannot run at the same time. The scheduler
+/// Whether the defaults assume that the job's old and new tasks cannot run at the same time. The scheduler
 /// decides whether they really can.
 ///
-/// COMPAT: existing editions depend on this check, so it must not change. The check runs before the job's references
-/// and network are resolved, and ignores the private network of a job with processes.
+/// The check runs before the job's references and network are resolved, and ignores the private network of a job with
+/// processes.
 fn is_assumed_exclusive(job: &Value) -> bool {
     let is_on_host = !runs_as_built(job) || job["network"] == "host";
     items(&job["data"]).next().is_some()
@@ -272,7 +271,7 @@ fn has_writable_volume(job: &Value) -> bool {
 }
 
 /// Reserves little of each resource, and removes the limit of those that the job omits.
-fn reserve(job: &mut Value, edition: Edition) -> Result<(), ValidationError> {
+fn reserve(job: &mut Value, kind: JobKind) -> Result<(), ValidationError> {
     let (mut unlimited, given): (Vec<_>, Vec<_>) =
         RESOURCES.into_iter().partition(|it| job[it].is_null());
     if !job["task"]["resources"].is_null() {
@@ -286,7 +285,7 @@ fn reserve(job: &mut Value, edition: Edition) -> Result<(), ValidationError> {
         unlimited.insert(0, "cpu");
     }
     let (cpu, ram, disk) = RESERVED;
-    let cpu = if edition.reserves_cpu { cpu } else { 0.0 };
+    let cpu = if kind == JobKind::Apache { cpu } else { 0.0 };
     set_default(
         &mut job["task"],
         "resources",

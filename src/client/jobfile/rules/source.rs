@@ -1,16 +1,26 @@
 //! Records how a job was written, before its short form is expanded.
 
 use super::convert::{items, text};
-use super::edition::Edition;
+use super::kind::JobKind;
 use crate::jobfile::Source;
+use crate::jobfile::source::OmittedFields;
 use serde_json::Value;
 
+/// Reads a job before it gets its defaults.
+pub(super) fn omitted_fields(job: &Value) -> OmittedFields {
+    OmittedFields {
+        isolate: job["isolate"].is_null(),
+        clean_workdir: job["clean_workdir"].is_null(),
+        network_allow: job["network_allow"].is_null(),
+    }
+}
+
 /// Returns the facts that need only the rendered job.
-pub(super) fn read(job: &Value, edition: Edition) -> Source {
+pub(super) fn read(job: &Value, kind: JobKind) -> Source {
     let has_empty_data = job["data"].as_array().is_some_and(Vec::is_empty);
     let destinations = items(&job["files"]).filter_map(|upload| text(&upload["to"]));
     Source {
-        warns_about_mistakes: edition.warns_about_mistakes,
+        warns_about_mistakes: kind == JobKind::Aurora,
         image: text(&job["image"]),
         has_string_command: job["command"].is_string(),
         has_files: !job["files"].is_null() || !job["build"].is_null(),

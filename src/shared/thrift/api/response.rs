@@ -138,6 +138,8 @@ thrift_struct! {
     GetTierConfigResult {
         1 default_tier_name "defaultTierName": opt String,
         2 tiers "tiers": set TierConfig,
+        // Whether tasks run on Mesos, for which a client leaves out some defaults of a job.
+        100 uses_mesos "usesMesos": opt bool,
     }
 }
 
