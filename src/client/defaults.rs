@@ -40,7 +40,7 @@ impl Session<'_, '_> {
         let page = scheduler.read_optional_page(ctx, "whoami")?;
         let Some(caller) = page.and_then(|it| serde_json::from_slice::<Value>(&it).ok()) else {
             return Err(no_default(&format!(
-                "the scheduler of cluster {cluster} does not report your user. Upgrade it to 0.6.0 or later, or"
+                "the scheduler of cluster {cluster} does not report your user. Instead,"
             )));
         };
         match caller["user"].as_str().unwrap_or(&ctx.settings.user) {

@@ -81,7 +81,7 @@ pub(crate) fn digest(
         &Request::ListSettings(Box::default()),
     );
     let mut has_credentials = false;
-    // An older scheduler has no settings.
+    // Apache Aurora's scheduler has no settings.
     for setting in settings
         .unwrap_or_default()
         .settings

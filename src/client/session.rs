@@ -471,7 +471,10 @@ impl<'w, 'a> Session<'w, 'a> {
                     "{key} has the unknown tier '{tier}'. Omit `tier`, or choose one of: {names}."
                 ));
             }
-            job.apply_tiers(tiers.default_tier_name.as_deref().unwrap_or_default(), &named);
+            job.apply_tiers(
+                tiers.default_tier_name.as_deref().unwrap_or_default(),
+                &named,
+            );
             super::plan::support::fit(self, &mut job, &tiers)?;
         }
         Ok(job)

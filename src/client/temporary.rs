@@ -134,17 +134,11 @@ pub(crate) fn start_build(
         &request(None),
         &format!("Failed to start the build of {key}:"),
     )?;
-    // A 0.6.0 scheduler ignores `awaited` and would start another build for each heartbeat, so send it none.
-    let due = if result.is_awaitable == Some(true) {
-        session.ctx.time().now()
-    } else {
-        Instant::NEVER
-    };
     Ok((
         builder,
         Heartbeat {
             request: request(result.job),
-            due,
+            due: session.ctx.time().now(),
         },
     ))
 }

@@ -77,8 +77,8 @@ pub(crate) const ROLLOUT_REASON_DELAY: Duration = Duration::from_secs(1);
 pub(crate) const HOST_CHECK_DELAY: Duration = Duration::from_secs(3);
 /// Time for which a permanent reason must persist. Covers the lag of the scheduler's view and of agents' user lookups.
 pub(crate) const UNPLACEABLE_GRACE: Duration = Duration::from_secs(3);
-/// The same for schedulers before 0.3.0, which do not report whether a reason is temporary.
-pub(crate) const UNPLACEABLE_GRACE_OLD: Duration = Duration::from_secs(30);
+/// The same for Apache Aurora's scheduler, which does not report whether a reason is temporary.
+pub(crate) const UNPLACEABLE_GRACE_UPSTREAM: Duration = Duration::from_secs(30);
 /// Short, because the other jobs of an application go back only once a failure is noticed.
 pub(crate) const WATCH_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the end of a deploy waits for a service that has stopped being ready.

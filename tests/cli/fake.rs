@@ -605,6 +605,7 @@ fn tiers() -> ResponseResult {
         .into(),
     };
     ResponseResult::GetTierConfigResult(GetTierConfigResult {
+        uses_mesos: Some(false),
         default_tier_name: Some("preemptible".to_owned()),
         tiers: vec![tier("preferred", false), tier("preemptible", true)],
     })

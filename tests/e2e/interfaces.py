@@ -61,8 +61,7 @@ jobs = [Service(
             resources=Resources(cpu=0.1, ram=16*MB, disk=16*MB)))]
 """
 # Releases before 0.7.0 cannot load this file. No host has room for the job, so it needs neither isolation nor Caddy.
-SITE_JOBS = f"""edition = 2
-jobs = [Service(cluster='local', role='{ROLE}', environment='devel', name='site', command='true', cpu=1000,
+SITE_JOBS = f"""jobs = [Service(cluster='local', role='{ROLE}', environment='devel', name='site', command='true', cpu=1000,
                 expose=EXPOSED_PORT, domain='site.example.com')]
 """
 

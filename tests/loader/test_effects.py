@@ -35,7 +35,7 @@ VALUES = {
 IMAGE_FIELDS = ("image", "entrypoint", "command", "user", "workdir", "stop_signal", "init", "cpu", "ram", "disk")
 # These depend on the container too; test_isolation.py covers them.
 CONTAINER_FIELDS = ("isolate", "paths", "network_allow")
-# The loader packs no files, so the client's tests of uploads cover `clean_upload`.
+# `clean_upload` has only one valid value.
 OMITTED_FIELDS = (*IMAGE_FIELDS, *CONTAINER_FIELDS, "clean_upload")
 USUAL = {
     "Boolean": (False, True),

@@ -69,7 +69,7 @@ class Hints(LoaderTest):
         self.assertEqual(set(fields), {one.split("=")[0] for one in examples})
         for example in examples:
             base = {**KEY, "command": None} if example.startswith("task=") else KEY
-            self.jobs("edition = 2\njobs = [Job(%r)(%s)]" % (base, example))
+            self.jobs("edition = 3\njobs = [Job(%r)(%s)]" % (base, example))
 
     def test_likely_mistakes_get_a_warning(self) -> None:
         for fields, after, warning in [
@@ -90,7 +90,7 @@ class Hints(LoaderTest):
             ("env={'A': '$2a$10$Bc'}", "ram = 1; size = ram", ""),
         ]:
             with contextlib.redirect_stderr(io.StringIO()) as stderr:
-                answer = self.load("edition = 2\njobs = [Job(%r)(%s)]\n%s" % (KEY, fields, after))
+                answer = self.load("edition = 3\njobs = [Job(%r)(%s)]\n%s" % (KEY, fields, after))
             printed = stderr.getvalue() + "".join(answer["warnings"])
             self.assertIn(warning, printed)
             self.assertEqual(bool(warning), bool(printed), printed)

@@ -28,7 +28,7 @@ fn find_leader(admin: &mut Admin<'_, '_>, is_list: bool) -> Outcome<Option<Strin
         let request = Request::GetTierConfigs(Box::new(NoArguments));
         scheduler.call(ctx, &request, Retry::Always)?;
     }
-    // Schedulers before 0.6.0 reveal the leader only by a redirect.
+    // Apache Aurora's scheduler reveals the leader only by a redirect.
     let redirected = scheduler
         .last_url()
         .filter(|it| !it.starts_with(tunnel::URL));

@@ -52,6 +52,7 @@ fn data_directories_of(
         }
     }
     let mut directories = data_directories(session, &jobs[0].cluster, ListData::default())?;
+    crate::plan::support::check_level(&jobs[0].cluster, &directories)?;
     directories.retain(|it| used.contains(&(job_of(it), it.name.clone())));
     Ok(directories)
 }
@@ -69,21 +70,16 @@ fn directory_label(directory: &DataStatus) -> String {
     format!("'{name}' of {job}/{}", directory.instance)
 }
 
-/// Starts backup jobs. If the scheduler `has_rounds`, the jobs of one role and environment start as one round, which is
+/// Starts backup jobs. The jobs of one role and environment start as one round, which is
 /// a set of backups that are restored together.
-pub(super) fn start_round(
-    session: &mut Session<'_, '_>,
-    jobs: &[ClusterJob],
-    has_rounds: bool,
-) -> Outcome<()> {
-    let is_same_round = |a: &ClusterJob, b: &ClusterJob| {
-        has_rounds && a.job.sibling(b.job.name()).as_ref() == Some(&b.job)
-    };
+pub(super) fn start_round(session: &mut Session<'_, '_>, jobs: &[ClusterJob]) -> Outcome<()> {
+    let is_same_round =
+        |a: &ClusterJob, b: &ClusterJob| a.job.sibling(b.job.name()).as_ref() == Some(&b.job);
     for round in jobs.chunk_by(is_same_round) {
         let names = round.iter().map(|it| it.job.name().to_owned());
         let request = Request::StartCronJob(Box::new(StartCronJob {
             job: Some(convert::job_key(&round[0].job)),
-            round: has_rounds.then(|| BackupRound {
+            round: Some(BackupRound {
                 jobs: names.collect(),
             }),
         }));
@@ -119,7 +115,7 @@ pub(super) fn run(session: &mut Session<'_, '_>, args: &DataBackup) -> Outcome {
     }
     // A backup that is running may have read its files before the user's last change.
     let earlier = backups::await_idle(session, &jobs)?;
-    start_round(session, &jobs, directories[0].has_rounds == Some(true))?;
+    start_round(session, &jobs)?;
     let mut failures = backups::await_round(session, &jobs, &earlier)?;
     let mut saved = Vec::new();
     for directory in data_directories_of(session, &selected)? {

@@ -58,7 +58,9 @@ pub(crate) fn run(session: &mut Session<'_, '_>, args: &DataMove) -> Outcome {
     ctx.print(&format!("{key}/{instance} is pinned to {new}."));
     if old != new {
         if !has_task && !args.accept {
-            ctx.print("Only the pin has moved: to copy or compare data, both hosts must be connected and upgraded.");
+            ctx.print(
+                "Only the pin has moved: to copy or compare data, both hosts must be connected.",
+            );
         }
         let verbs = if has_task {
             "deleted"

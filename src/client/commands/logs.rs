@@ -33,8 +33,8 @@ const POLL_COST_FACTOR: u32 = 20;
 /// Size below which a response counts as small.
 const SMALL_BYTES: usize = 32 << 10;
 /// Explanation for missing timestamps with `--timestamps`.
-const NO_TIMES: &str = "some lines have no timestamp: the executor, agent or scheduler is older than 0.4.0, \
-                        or the log's index was removed";
+const NO_TIMES: &str = "some lines have no timestamp: the task's executor does not record times, or the log's \
+                        index was removed";
 const RETENTION: &str = "by default, a job's tasks are kept for 7 days, and at most 100 of them";
 
 /// Shows the logs of a job.
@@ -373,8 +373,7 @@ impl<'a> Reader<'a> {
                 self.missing.entry(reason).or_default().push(without);
             }
             LogState::Absent | LogState::Unreachable(_) | LogState::Open => {
-                // Older agents never set `is_caught_up`, so an empty response also ends the log. That alone would not
-                // suffice for a task that keeps writing.
+                // An empty response alone would not end the log of a task that keeps writing.
                 task.is_over = !self.args.follow && (is_caught_up || !has_bytes);
             }
         }

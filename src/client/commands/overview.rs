@@ -123,9 +123,9 @@ fn matches(filter: &str, key: &ClusterJob) -> bool {
     })
 }
 
-/// Returns the job's state. Schedulers before 0.6.0 report only whether it is meant to run.
+/// Returns the job's state.
 pub(crate) fn health(status: &JobStatus) -> &str {
-    status.health.as_deref().unwrap_or(state(status))
+    status.health.as_deref().unwrap_or("unknown")
 }
 
 /// Returns whether the job is meant to run.

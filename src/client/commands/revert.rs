@@ -7,11 +7,10 @@ use crate::args::{JobRevert, default_file};
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::key::{ClusterJob, KeyError};
-use crate::plan::current::{current_version, versions};
-use crate::plan::step::{Kind, Step};
+use crate::plan::current::versions;
+use crate::plan::step::Step;
 use crate::plan::{self, image_users, render};
 use crate::session::{JobSource, Session};
-use crate::task::has_data;
 use crate::timeouts;
 use crate::wait::rollout::job_build;
 use crate::wait::rollout::service::{self, Reached};
@@ -89,7 +88,7 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
             .any(|it| it.deploy_id == last.deploy_id)
     };
     let changed = jobs.iter().filter(|(found, _)| is_changed(found));
-    let keys = Vec::from_iter(changed.clone().map(|(_, key)| key));
+    let keys = Vec::from_iter(changed.map(|(_, key)| key));
     let request = |session: &mut Session<'_, '_>, dry_run| {
         let deploy_id = last.deploy_id.clone();
         let args = UndoDeploy {
@@ -99,18 +98,7 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
         };
         undo::request(session, &keys, &args)
     };
-    let mut uncertain = Vec::new();
-    let mut decisions = if last.is_undoable {
-        request(session, true)?.0
-    } else {
-        let skipped = changed
-            .clone()
-            .filter(|(found, _)| is_skipped_service(found));
-        uncertain.extend(skipped.map(|(_, key)| key));
-        changed
-            .map(|(found, key)| (key.clone(), decide_revert_without_scheduler(found)))
-            .collect()
-    };
+    let mut decisions = request(session, true)?.0;
     let mut steps = Vec::new();
     for (key, decision) in decisions.iter().filter(|it| it.1.obstacle.is_none()) {
         steps.push(plan::revert::plan(
@@ -122,86 +110,25 @@ fn revert_deploy(session: &mut Session<'_, '_>, path: &str, args: &JobRevert) ->
     }
     if !steps.is_empty() {
         show_plan_and_build(session, &mut steps, args)?;
-        if last.is_undoable && !args.dry_run {
+        if !args.dry_run {
             let messages;
             (decisions, messages) = request(session, false)?;
             messages.lines().for_each(|it| session.ctx.print(it));
         }
     }
     report_unreverted(session, &mut decisions);
-    if decisions.is_empty() && uncertain.is_empty() {
+    if decisions.is_empty() {
         return Err(CommandError::failure(format!(
             "The last deploy of {path} has nothing to revert. Deploy the earlier file, or select any version with \
              \"aurora revert JOB VERSION\"."
         )));
     }
     if !args.dry_run {
-        complete_reverts(session, decisions, last.is_undoable)?;
+        let reverted = Vec::from_iter(decisions.iter().map(|(key, _)| key.to_string()));
+        session.ctx.report("reverted", reverted);
+        await_updates(session, &decisions, true)?;
     }
-    require_none_skipped(&uncertain)
-}
-
-/// Fails if any services were not reverted, and lists the commands that revert them.
-fn require_none_skipped(skipped: &[&ClusterJob]) -> Outcome {
-    if skipped.is_empty() {
-        return Ok(Exit::Ok);
-    }
-    let mut message = "These services keep the version of that deploy. Return each to the newest earlier version \
-                       that worked, or add a number from \"aurora job versions\":"
-        .to_owned();
-    for key in skipped {
-        message += &format!("\n  aurora revert {key}");
-    }
-    Err(CommandError::failure(message))
-}
-
-/// Waits for the reverts of a file's jobs. First starts each revert in turn, unless the scheduler `has_started` them.
-fn complete_reverts(
-    session: &mut Session<'_, '_>,
-    mut decisions: UndoDecisions,
-    has_started: bool,
-) -> Outcome {
-    let mut reverted = Vec::new();
-    for (key, decision) in &mut decisions {
-        if !has_started {
-            decision.update = start_revert(session, key, decision.version)?;
-        }
-        reverted.push(key.to_string());
-        session.ctx.report("reverted", reverted.clone());
-    }
-    await_updates(session, &decisions, true)?;
     Ok(Exit::Ok)
-}
-
-/// Returns the kind of a job that the deploy has left on a new version, if it has no data and an earlier version.
-fn revertible_kind(found: &GetJobVersionsResult) -> Option<Kind> {
-    let deployed = found.last_change.as_ref()?.version?;
-    let config = current_version(found)?;
-    let is_revertible = deployed == found.current_version
-        && found.previous_good_version.is_some()
-        && !has_data(config);
-    is_revertible.then(|| Kind::of(config))
-}
-
-/// Below feature level 8, the version to revert to is certain only if it directly precedes the deployed version.
-fn is_earlier_version_certain(found: &GetJobVersionsResult) -> bool {
-    found.previous_good_version == Some(found.current_version - 1)
-}
-
-fn is_skipped_service(found: &GetJobVersionsResult) -> bool {
-    revertible_kind(found) == Some(Kind::Service) && !is_earlier_version_certain(found)
-}
-
-fn decide_revert_without_scheduler(found: &GetJobVersionsResult) -> UndoneJob {
-    let is_certain = revertible_kind(found).is_some_and(|it| it != Kind::Batch)
-        && is_earlier_version_certain(found);
-    let obstacle =
-        "it is a batch job, has data, or has no certain earlier version below feature level 8";
-    UndoneJob {
-        version: found.previous_good_version,
-        obstacle: (!is_certain).then(|| obstacle.to_owned()),
-        ..UndoneJob::default()
-    }
 }
 
 /// Prints the jobs that will not be reverted, and removes them from `decisions`.

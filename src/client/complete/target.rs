@@ -105,11 +105,6 @@ impl Target {
     /// Returns `None` if the line is invalid.
     pub(super) fn of(line: &[String]) -> Option<Self> {
         let mut target = Self::default();
-        // COMPAT: the scripts of 0.6.0, which a running shell keeps, pass only the last word.
-        if line.len() <= 1 {
-            (target.kinds, target.word) = (&[Kind::Key, Kind::Job], line.concat());
-            return Some(target);
-        }
         let (syntax, rest) = Syntax::of(line)?;
         let (mut position, mut previous) = (0, None);
         for arg in syntax.table.parse(rest).ok()? {

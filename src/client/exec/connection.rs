@@ -115,16 +115,10 @@ impl Connection {
 
     /// Keeps a request pending at all times, so that the agent detects exactly when this process dies.
     pub(super) fn keep_alive(mut self) {
-        let mut work = Work::KeepAlive;
         while !self.shared.is_over() {
             let next = clock::now() + Duration::from_millis(timeouts::EXEC_KEEPALIVE_MS.into());
-            if self
-                .call(self.step(work.clone(), timeouts::EXEC_KEEPALIVE_MS))
-                .is_err()
-            {
-                // Older schedulers and agents treat any step as a keepalive.
-                work = Work::Continue;
-            }
+            // The other threads report a broken connection.
+            drop(self.call(self.step(Work::KeepAlive, timeouts::EXEC_KEEPALIVE_MS)));
             thread::sleep(next.since(clock::now()));
         }
     }
@@ -178,12 +172,7 @@ impl Connection {
         let (done, finished) = sync_channel::<()>(0);
         thread::spawn(move || {
             let close = TaskCall::Command(self.step(Work::Close, WAIT_MS_MAX));
-            if let Err(CallError::Permanent(_)) = self.call_once(&close.encode()) {
-                // Fall back to SIGHUP for an older scheduler or agent.
-                let mut hang_up = self.step(Work::Continue, 0);
-                hang_up.signal = Some((u32::MAX, Signal::SIGHUP as i32));
-                drop(self.call_once(&TaskCall::Command(hang_up).encode()));
-            }
+            drop(self.call_once(&close.encode()));
             drop(done);
         });
         finished

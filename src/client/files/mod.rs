@@ -213,8 +213,7 @@ pub(crate) fn changes(
 ) -> Outcome<[(&'static str, Vec<String>); 3]> {
     let failed = |exit, reason: String| {
         let message = format!(
-            "Cannot list the files of {}: {reason}\nThis needs schedulers of version 0.6.0 or later that have the \
-             deployed files. Nothing was changed.",
+            "Cannot list the files of {}: {reason}\nThis needs schedulers that have the deployed files. Nothing was changed.",
             job.key
         );
         CommandError::new(exit, message)

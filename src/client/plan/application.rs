@@ -5,7 +5,7 @@ use super::settings;
 use super::step::Step;
 use crate::convert;
 use crate::defaults::DEFAULT_ENVIRONMENT;
-use crate::exit::{CommandError, Exit, Outcome};
+use crate::exit::{CommandError, Outcome};
 use crate::jobfile::JobFile;
 use crate::key::ClusterJob;
 use crate::session::Session;
@@ -93,14 +93,13 @@ impl Application {
         })
     }
 
-    /// Assigns the steps to the application. Returns the jobs that have left it in their roles and environments, or
-    /// `None` if no cluster records applications.
+    /// Assigns the steps to the application. Returns the jobs that have left it in their roles and environments.
     pub(crate) fn plan(
         &self,
         session: &mut Session<'_, '_>,
         steps: &mut [Step],
-    ) -> Outcome<Option<Vec<Leftover>>> {
-        let mut leftovers = None;
+    ) -> Outcome<Vec<Leftover>> {
+        let mut leftovers = Vec::new();
         for scope in BTreeSet::from_iter(steps.iter().map(Step::scope)) {
             let (cluster, role, environment) = scope.clone();
             let request = Request::GetApplication(Box::new(GetApplication {
@@ -108,14 +107,8 @@ impl Application {
                 environment: Some(environment),
                 name: Some(self.name.clone()),
             }));
-            let found = match session.query::<GetApplicationResult>(&cluster, &request) {
-                // Schedulers before 0.6.0 do not know the method.
-                Err(error) if error.exit == Exit::Unknown => None,
-                result => result?,
-            };
-            let Some(found) = found.filter(|it| it.is_recorded) else {
-                continue;
-            };
+            let found: GetApplicationResult =
+                session.query(&cluster, &request)?.unwrap_or_default();
             steps
                 .iter_mut()
                 .filter(|it| it.scope() == scope)
@@ -132,7 +125,7 @@ impl Application {
                     major_changes: Vec::new(),
                 })
             });
-            leftovers.get_or_insert_with(Vec::new).extend(left);
+            leftovers.extend(left);
         }
         let first_change = steps.iter_mut().find(|it| it.action.is_change());
         if let Some(step) = first_change.filter(|_| self.is_ambiguous) {
@@ -142,9 +135,7 @@ impl Application {
                 self.name
             ));
         }
-        if let Some(leftovers) = &mut leftovers {
-            self.protect_production_jobs(leftovers);
-        }
+        self.protect_production_jobs(&mut leftovers);
         Ok(leftovers)
     }
 
@@ -288,18 +279,18 @@ pub(crate) fn record(session: &mut Session<'_, '_>, step: &Step) -> Outcome<()> 
         return Ok(());
     }
     let heading = format!("The update_config of {key} was not stored:");
-    let result = session.call_ok(&key.cluster, &request, Retry::ById, &heading);
-    // Even after an error: a concurrent deploy of the same file may have stored them.
+    let Err(error) = session.call_ok(&key.cluster, &request, Retry::ById, &heading) else {
+        return Ok(());
+    };
+    // A concurrent deploy of the same file may have stored them.
     if settings::are_stored(session, step)? {
         return Ok(());
     }
-    let message = match result {
-        Ok(_) => format!("{heading} that needs schedulers of version 0.7.0 or later."),
-        Err(error) if error.is_denied => error.message,
-        Err(error) => return Err(error),
-    };
+    if !error.is_denied {
+        return Err(error);
+    }
     session
         .ctx
-        .print_error_block(&format!("Warning: {message}"));
+        .print_error_block(&format!("Warning: {}", error.message));
     Ok(())
 }

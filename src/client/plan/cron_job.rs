@@ -41,7 +41,7 @@ impl CronJob {
     }
 }
 
-/// A job's entry in the scheduler's `/cron` response. Upstream has none, and older releases lack some fields.
+/// A job's entry in the scheduler's `/cron` response. Upstream has none.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct CronStatus {

@@ -30,7 +30,7 @@ pub(crate) fn current_job(
     Ok(jobs.configs.into_iter().find(|job| job.key == wanted))
 }
 
-/// Returns the retained versions of a job, or `None` if the scheduler predates 0.3.0.
+/// Returns the retained versions of a job, or `None` from Apache Aurora's scheduler.
 pub(crate) fn versions(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
@@ -100,7 +100,7 @@ pub(crate) fn pinning_directories(
     hosts: Vec<String>,
 ) -> Vec<DataStatus> {
     let request = Request::ListData(Box::new(ListData { job: None, hosts }));
-    // An older scheduler rejects the method, and has no pins.
+    // Apache Aurora's scheduler rejects the method, and has no pins.
     let response = session.call(cluster, &request, Retry::Always);
     let Some(ResponseResult::ListDataResult(found)) = response.ok().and_then(|it| it.result) else {
         return Vec::new();

@@ -14,11 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const COPY_FROM_WORKDIR: &str = "To copy its files, first read kept-directory.md in the manual";
 
-/// Adds the warnings to a plan. `leftovers` is `None` if applications are not recorded.
+/// Adds the warnings to a plan.
 pub(crate) fn plan(
     session: &mut Session<'_, '_>,
     application: &Application,
-    leftovers: Option<&[Leftover]>,
+    leftovers: &[Leftover],
     steps: &mut [Step],
 ) {
     let mut listings = BTreeMap::new();
@@ -220,7 +220,7 @@ fn detached(step: &Step) -> Vec<String> {
 
 struct Context<'a> {
     application: &'a Application,
-    leftovers: Option<&'a [Leftover]>,
+    leftovers: &'a [Leftover],
     steps: &'a [Step],
     /// The directories of the cluster.
     directories: &'a [DataStatus],
@@ -324,9 +324,7 @@ impl Context<'_> {
             let is_dropped = !declared(&owner.job.config).contains(old);
             return is_dropped && (owner.key == step.key || old == name);
         }
-        let has_left = self
-            .leftovers
-            .is_some_and(|all| all.iter().any(|it| is_job(&it.key)));
+        let has_left = self.leftovers.iter().any(|it| is_job(&it.key));
         let former = directory.former_application.as_ref();
         let is_unrelated =
             self.application.is_explicit && former.is_some_and(|it| *it != self.application.name);
@@ -334,7 +332,7 @@ impl Context<'_> {
         let may_have_left = !self.application.jobs.contains(job)
             && directory.application.is_none()
             && !is_unrelated
-            && (self.leftovers.is_none() || directory.usage != Some(DataUsage::InUse));
+            && directory.usage != Some(DataUsage::InUse);
         has_left || may_have_left && old == name
     }
 }

@@ -10,7 +10,7 @@ pub(crate) fn check_open_ports(session: &mut Session<'_, '_>, step: &Step) {
     if step.runtime.expose.is_empty() {
         return;
     }
-    // A scheduler before 0.5.0 lacks the call. The job is deployed in any case.
+    // The job is deployed even if the call fails.
     let kind = ProblemKind::PortOpen.name();
     super::notes::warn(session, &step.key, &[kind], GetProblems::default()).unwrap_or_default();
 }

@@ -71,7 +71,8 @@ pub(super) fn notes(old: &RuntimeConfig, step: &Step) -> Vec<String> {
     );
     let settings = step.versions.as_ref().and_then(current_settings);
     add(
-        job["update_config"]["switch"] == true && settings.is_some_and(|it| it.switch != Some(true)),
+        job["update_config"]["switch"] == true
+            && settings.is_some_and(|it| it.switch != Some(true)),
         "old and new tasks run side by side during the watch, and failed requests roll a release back. \
          UpdateConfig(overlap=False) stops the old tasks first",
     );

@@ -103,7 +103,7 @@ pub(crate) fn warn_about_clusters(session: &mut Session<'_, '_>, steps: &[Step])
             job: Some(convert::job_key(&key.job)),
             ..GetProblems::default()
         }));
-        // A scheduler before 0.5.0 lacks `getProblems`.
+        // A warning must not fail the deploy.
         let found = session.query(&key.cluster, &request).ok().flatten();
         let found: GetProblemsResult = found.unwrap_or_default();
         for problem in found.problems.into_iter().chain(found.notes) {

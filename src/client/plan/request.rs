@@ -2,7 +2,7 @@
 
 use super::current::is_equivalent;
 use crate::exit::{CommandError, Outcome};
-use crate::key::{ClusterJob, MAX_INSTANCES};
+use crate::key::MAX_INSTANCES;
 use crate::session::Session;
 use aurora_base::rng::Rng;
 use aurora_thrift::api::PopulateJobResult;
@@ -45,30 +45,6 @@ impl Update {
             deployment: None,
         }
     }
-}
-
-/// Checks that the scheduler supports the settings of an update, and confirms that their lack of `switch` is meant.
-///
-/// # Errors
-///
-/// Fails if the scheduler would ignore `switch`.
-pub(crate) fn agree_on_switch(
-    settings: &mut JobUpdateSettings,
-    diff: &GetJobUpdateDiffResult,
-    key: &ClusterJob,
-) -> Outcome<()> {
-    if settings.switch == Some(true) && diff.switch_room.is_none() {
-        let message = format!(
-            "The scheduler of cluster {} is too old for {key}, which has switch=True, the default of edition 2. \
-             Upgrade it to 0.7.0 or later.",
-            key.cluster
-        );
-        return Err(CommandError::configuration(message));
-    }
-    if diff.drops_edition == Some(true) {
-        settings.switch.get_or_insert(false);
-    }
-    Ok(())
 }
 
 /// Returns whether an update started from the state recorded in `diff`.

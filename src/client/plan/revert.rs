@@ -3,7 +3,7 @@
 use super::current::versions;
 use super::step::{Action, Kind, Step};
 use crate::convert;
-use crate::exit::{CommandError, Exit, Outcome};
+use crate::exit::{CommandError, Outcome};
 use crate::jobfile::{LoadedJob, LoadedKey, Source};
 use crate::key::ClusterJob;
 use crate::session::Session;
@@ -28,12 +28,10 @@ pub(crate) fn plan(
         job,
         version: number,
     }));
-    let planned =
-        match planned.map_or_else(|| session.query(&key.cluster, &request), |it| Ok(Some(it))) {
-            // Schedulers before 0.8.0 do not know the method.
-            Err(error) if error.exit == Exit::Unknown => PlanRevertResult::default(),
-            result => result?.unwrap_or_default(),
-        };
+    let planned = match planned {
+        Some(planned) => planned,
+        None => session.query(&key.cluster, &request)?.unwrap_or_default(),
+    };
     let chosen = planned
         .version
         .as_ref()

@@ -14,8 +14,7 @@ use serde_json::{Value, json};
 
 /// Adds the file's settings to a step if they differ from those of the version that stays current.
 pub(crate) fn plan(session: &Session<'_, '_>, step: &mut Step) -> Outcome<()> {
-    // A cluster that records no applications does not store these settings either.
-    if step.kind != Kind::Service || !keeps_version(step) || step.application.is_none() {
+    if step.kind != Kind::Service || !keeps_version(step) {
         return Ok(());
     }
     // A hook may have edited the stored settings, and it runs only for an update.
@@ -43,7 +42,7 @@ pub(crate) fn plan(session: &Session<'_, '_>, step: &mut Step) -> Outcome<()> {
     Ok(())
 }
 
-/// Returns whether the scheduler has the file's settings by now. One of 0.6.0 accepts them, but drops them.
+/// Returns whether the scheduler has the file's settings by now.
 pub(super) fn are_stored(session: &mut Session<'_, '_>, step: &Step) -> Outcome<bool> {
     let mut present = step.clone();
     present.versions = versions(session, &step.key)?;

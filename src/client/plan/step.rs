@@ -3,7 +3,7 @@
 use super::changes::Changes;
 use super::cron_job;
 use super::current::{changes, current_job, current_version, is_equivalent, versions};
-use super::request::{Update, agree_on_switch, numbers, populated, update_diff};
+use super::request::{Update, numbers, populated, update_diff};
 use super::updates::{active, instructions_of, update_details};
 use super::updates::{paused, status_of};
 use crate::exit::{CommandError, Exit, Outcome};
@@ -355,13 +355,9 @@ impl Step {
         }
     }
 
-    /// Returns whether two plans saw the same versions. Schedulers before 0.6.0 report only their numbers.
+    /// Returns whether two plans saw the same state of the job.
     pub(crate) fn has_same_basis(&self, other: &Self) -> bool {
-        let basis = |step: &Self| {
-            let it = step.versions.as_ref()?;
-            let newest = it.versions.first().map(|it| it.number);
-            Some((it.revision.clone(), newest, it.current_version))
-        };
+        let basis = |step: &Self| step.versions.as_ref()?.revision.clone();
         basis(self) == basis(other)
     }
 
@@ -386,21 +382,6 @@ impl Step {
         self.warnings.push(format!(
             "skipped, although {reason}. To run it, add --rerun {job}"
         ));
-    }
-
-    /// Warns about update settings that the cluster drops. They need the same feature level as applications.
-    pub(crate) fn warn_unguarded(&mut self) {
-        let settings = self.job.update.as_ref();
-        let is_set = settings
-            .is_ok_and(|it| it.guarded == Some(true) || it.progress_deadline_secs.is_some());
-        if is_set
-            && self.kind == Kind::Service
-            && self.action.is_change()
-            && self.application.is_none()
-        {
-            let warning = "guarded and progress_deadline_secs are ignored below feature level 6";
-            self.warnings.push(warning.to_owned());
-        }
     }
 
     fn update_settings(&self) -> Outcome<JobUpdateSettings> {
@@ -455,9 +436,6 @@ impl Step {
     ) -> Outcome<()> {
         let key = &self.key;
         let diff = update_diff(session, &key.cluster, &self.update()?)?;
-        if let Ok(settings) = &mut self.job.update {
-            agree_on_switch(settings, &diff, key)?;
-        }
         let takes_over = diff.takes_over == Some(true);
         let diff = Changes::new(&diff, wanted);
         (self.current_count, self.fields) = (diff.current_count(), diff.fields());
@@ -627,7 +605,7 @@ impl Step {
         let result = session.call_ok(&self.key.cluster, &request, Retry::Always, COMMAND_FAILURE);
         if let Some(ResponseResult::PopulateJobResult(found)) = result? {
             self.misfit = found.misfit.zip(found.misfit_reason.clone());
-            for finding in found.into_findings() {
+            for finding in found.findings.unwrap_or_default().items {
                 if finding.kind == Some(FindingKind::TakenOver) {
                     let files = finding.text.unwrap_or_default();
                     self.hints.push(format!(

@@ -18,8 +18,6 @@ use std::io;
 use std::time::Duration;
 use thiserror::Error;
 
-/// COMPAT: 0.1.0 schedulers report an uninitialized log only by this text; see [`Reply::is_initialized`].
-const UNINITIALIZED_0_1: &str = "Replica in EMPTY status";
 const FILES_UPLOAD: &str = "the upload of Files";
 
 /// Error returned when a call gets no response.
@@ -78,7 +76,7 @@ pub struct Reply {
     pub response: Response,
     /// Whether the scheduler deduplicates request IDs.
     pub keeps_ids: bool,
-    /// Whether the scheduler's log is initialized; `None` from 0.1.0 and upstream schedulers.
+    /// Whether the scheduler's log is initialized; `None` from upstream's schedulers.
     pub is_initialized: Option<bool>,
 }
 
@@ -308,7 +306,7 @@ impl Scheduler {
         self.transport.read_page(path)
     }
 
-    /// Like [`Scheduler::read_page`], for a page that older schedulers lack.
+    /// Like [`Scheduler::read_page`], for a page that upstream's scheduler lacks.
     pub(crate) fn read_optional_page(
         &mut self,
         ctx: &mut Context<'_>,
@@ -356,7 +354,7 @@ impl Scheduler {
         download: &Download<'_>,
     ) -> Outcome<u64> {
         self.transfer(ctx, "the download of a backup", |transport| {
-            transport.download_backup(download).map_err(without_backups)
+            transport.download_backup(download)
         })
     }
 
@@ -368,8 +366,7 @@ impl Scheduler {
         upload: &Upload<'_>,
     ) -> Outcome<()> {
         self.transfer(ctx, "the upload of a backup", |transport| {
-            let uploaded = transport.put_bundle(&format!("backup/{name}"), upload);
-            uploaded.map_err(without_backups)
+            transport.put_bundle(&format!("backup/{name}"), upload)
         })
     }
 
@@ -458,8 +455,7 @@ impl Scheduler {
     /// Handles a scheduler that defers a call. It may be starting, or only waiting for an agent.
     fn not_ready(&self, reply: &Reply) -> Outcome<TransientError> {
         let (uri, detail) = (&self.uri, details(&reply.response));
-        let fallback = || !detail.contains(UNINITIALIZED_0_1);
-        if !reply.is_initialized.unwrap_or_else(fallback) {
+        if reply.is_initialized == Some(false) {
             // Only an operator can fix this.
             let message = format!("The scheduler at {uri} cannot serve requests: {detail}");
             return Err(CommandError::api(message));
@@ -548,16 +544,6 @@ impl Scheduler {
                 limit: timeouts::FIRST_CONTACT,
             }
         }
-    }
-}
-
-/// Explains why a scheduler lacks the routes for backups.
-fn without_backups(error: TransportError) -> TransportError {
-    match error {
-        TransportError::NotFound(reason) => TransportError::NotFound(format!(
-            "{reason}; aurora backup needs schedulers of release 0.5.0 or later"
-        )),
-        other => other,
     }
 }
 

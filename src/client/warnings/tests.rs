@@ -2,8 +2,8 @@ use super::*;
 use crate::jobfile::{self, LoadRequest, Loader};
 use serde_json::{Value, json};
 
-/// Loads a job with these fields from a JSON file of an edition.
-fn load_edition(edition: u32, fields: &Value) -> LoadedJob {
+/// Loads a job with these fields from a JSON file.
+fn load_edition(edition: Option<u32>, fields: &Value) -> LoadedJob {
     let mut job = json!({"cluster": "c", "role": "r", "environment": "devel", "name": "n"});
     for (name, value) in fields.as_object().unwrap() {
         job[name] = value.clone();
@@ -23,7 +23,7 @@ fn load_edition(edition: u32, fields: &Value) -> LoadedJob {
 }
 
 fn load(fields: &Value) -> LoadedJob {
-    load_edition(2, fields)
+    load_edition(Some(3), fields)
 }
 
 fn row(name: &str) -> &'static Warning {
@@ -46,10 +46,12 @@ fn names_are_unique() {
 }
 
 #[test]
-fn templates_of_older_files_get_no_warning() {
-    let template = json!({"command": "a", "env": {"FORMAT": "${LEVEL}"}});
-    assert!(lines_on_load(&load_edition(1, &template), None).is_empty());
-    assert_eq!(lines_on_load(&load_edition(2, &template), None).len(), 1);
+fn templates_of_apache_jobs_get_no_warning() {
+    let resources = json!({"cpu": 1, "ram": 1 << 20, "disk": 1 << 20});
+    let task = json!({"processes": [{"name": "a", "cmdline": "a"}], "resources": resources});
+    let template = json!({"task": task, "env": {"FORMAT": "${LEVEL}"}});
+    assert!(lines_on_load(&load_edition(None, &template), None).is_empty());
+    assert_eq!(lines_on_load(&load(&template), None).len(), 1);
 }
 
 #[test]

@@ -174,7 +174,7 @@ fn ordinary_agent_never_skips_isolation() {
         .unwrap();
     crate::deploy::plans::await_agent(world);
     let source = format!(
-        "edition = 2\njobs = [Job(role='{}', name='a', command='true')]",
+        "jobs = [Job(role='{}', name='a', command='true')]",
         visitor.user
     );
     let file = crate::images::image_jobs::write_jobs(world, &source);

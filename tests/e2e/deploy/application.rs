@@ -2,11 +2,10 @@
 
 use super::plans::{active, assert_has, await_status, command, deploy, key, read, run, started};
 use crate::images::image_jobs::write_jobs;
-use aurora_harness::releases;
 use aurora_harness::world::{AURORA, World, free_port, role, text, wait};
 use serde_json::{Value, json};
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 /// Returns the text for [`deploy`] that defines these cron jobs and sets `application` to a Python expression.
 fn file(application: &str, jobs: &[&str]) -> String {
@@ -401,48 +400,6 @@ fn plan_warns_about_empty_data_and_the_migration_that_it_skips() {
     assert_has(&run(&world, "data list", 0), &["pgdata"]);
     let plan = deploy(&world, &app("postgres", "pgdata"), &["--dry-run"], 0);
     assert_has(&plan, &["run migrate", "'pgdata' of db stays behind"]);
-}
-
-#[test]
-fn deploy_works_without_applications_on_an_earlier_scheduler_and_level() {
-    let mut world = World::uninitialized("application-old");
-    let old = releases::install("aea4e6b", &world.path("old"));
-    let log = format!("--path={}", world.path("db").display());
-    let initialized = Command::new(&old)
-        .args(["log", "initialize", &log])
-        .output()
-        .unwrap();
-    assert!(initialized.status.success(), "{}", text(&initialized));
-    for (program, job) in [(old, "prod/a"), (AURORA.into(), "prod/b")] {
-        world.start_scheduler_by(&program, &world.scheduler_args());
-        world.wait_for_leader();
-        let jobs = file("'shop'", &[job]);
-        for _ in 0..2 {
-            let output = deploy(&world, &jobs, &[], 0);
-            assert!(
-                !output.contains("Warning") && !output.contains("keep"),
-                "{output}"
-            );
-        }
-        assert_has(
-            &deploy(&world, &jobs, &["--prune"], 4),
-            &["feature level 6"],
-        );
-        for (config, warns) in [
-            ("", false),
-            ("guarded=True", true),
-            ("progress_deadline_secs=9", true),
-        ] {
-            let web = format!("service('web', update_config=UpdateConfig({config}))");
-            let plan = deploy(&world, &web, &["--dry-run"], 0);
-            assert_eq!(
-                plan.contains("ignored below feature level 6"),
-                warns,
-                "{plan}"
-            );
-        }
-        world.kill_scheduler();
-    }
 }
 
 #[test]

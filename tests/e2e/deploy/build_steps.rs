@@ -1,4 +1,4 @@
-//! The builds of edition 2 on one host: steps, their reuse, and the sandbox that they leave.
+//! Builds on one host: steps, their reuse, and the sandbox that they leave.
 
 use super::plans::{NEVER_READY, assert_has, read, run, started};
 use crate::images::containers;
@@ -51,7 +51,7 @@ pub(super) fn project(world: &World) {
 pub(crate) fn command(world: &World, fields: &str) -> Command {
     let (role, dir) = (role(), world.dir.display());
     let file = format!(
-        "edition = 2\njobs = [Service(name='web', role='{role}', files='.', instances=2, command='exec sleep 600',
+        "jobs = [Service(name='web', role='{role}', files='.', instances=2, command='exec sleep 600',
                                      paths='{dir}', update_config=UpdateConfig(watch_secs=1, batch_size=2))({fields})]"
     );
     write(world, "app.aurora", &file);
@@ -341,8 +341,7 @@ fn steps_run_in_every_kind_of_image() {
     let (image, _) = &engine.image;
     let world = containers::world("steps-image", &engine, &[], &[]);
     let source = format!(
-        "edition = 2
-image = '{image}'
+        "image = '{image}'
 base = Service(cluster='local', role='nobody', environment='devel', update_config=UpdateConfig(watch_secs=0),
   build=['test ! -e /usr/bin/env && mkdir out && touch gone $AURORA_BUILD_CACHE/file',
          'rm gone && echo built > out/file && ln -s $PWD/out/file link'])

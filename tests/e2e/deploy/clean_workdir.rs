@@ -1,32 +1,26 @@
-//! Edition 3: the working directory, `HOME`, and uploads as shared layers.
+//! The working directory, `HOME`, and uploads as shared layers.
 
 use super::build_steps::{Mount, inside, shell, write};
 use super::plans::{assert_has, key, run, started};
 use crate::images::containers;
 use crate::images::image_jobs::{exec, set_secret_in, succeed, write_jobs};
 use aurora_harness::engine;
-use aurora_harness::world::{World, exchange, free_port, role, text, wait};
+use aurora_harness::world::{World, exchange, role, text, wait};
 use aurora_testkit::require_root;
 use serde_json::{Value, json};
 use std::fs;
 
 /// Deploys the service `web` from the directory `app`, which also has the job file.
 #[track_caller]
-fn deploy_edition(world: &World, edition: u32, fields: &str) -> String {
+fn deploy(world: &World, fields: &str) -> String {
     let source = format!(
-        "edition = {edition}
-jobs = [Service(name='web', role='{}', files='.', command='exec sleep 600',
+        "jobs = [Service(name='web', role='{}', files='.', command='exec sleep 600',
                 update_config=UpdateConfig(watch_secs=1))({fields})]",
         role()
     );
     write(world, "app.aurora", &source);
     let path = world.path("app/app.aurora");
     run(world, &format!("deploy --yes {}", path.display()), 0)
-}
-
-#[track_caller]
-fn deploy(world: &World, fields: &str) -> String {
-    deploy_edition(world, 3, fields)
 }
 
 /// Returns the observer's status and page for a path of the running task, which the scheduler must relay too.
@@ -172,43 +166,6 @@ fn home_of_a_build_reaches_the_task_with_and_without_overlayfs() {
 }
 
 #[test]
-fn data_and_its_stored_paths_survive_the_move_from_edition_2() {
-    if !require_root() {
-        return;
-    }
-    let world = started("clean-move");
-    write(&world, "code", "1");
-    write(&world, "dist/page", "1");
-    write(&world, ".gitignore", "dist");
-    let fields = format!(
-        "build='true', data=[Data('flows', '.flows'), Data('db', 'shop.db')], expose=Expose('http', {}),
-         command='exec python3 -m http.server $PORT'",
-        free_port()
-    );
-    deploy_edition(&world, 2, &fields);
-    inside(
-        &world,
-        0,
-        "echo flow > ~/.flows/a; echo row > shop.db; echo $PWD/shop.db > .flows/path",
-    );
-    let plan = deploy(&world, &fields);
-    assert_has(
-        &plan,
-        &[
-            "HOME leave the working directory",
-            "/aurora-task/app",
-            "what Git ignores",
-            "http=False",
-        ],
-    );
-    assert_has(&plan, &["no longer uploaded: dist/page. "]);
-    let seen = inside(&world, 0, "cat ~/.flows/a .flows/a $(cat .flows/path)");
-    assert_eq!(seen, "flow\nflow\nrow\n");
-    write(&world, "code", "2");
-    assert!(!deploy(&world, &fields).contains("HOME"));
-}
-
-#[test]
 fn search_reports_exactly_what_the_task_wrote() {
     if !require_root() {
         return;
@@ -307,7 +264,8 @@ fn edit_sends_and_unpacks_only_its_own_part() {
 fn two_uploads_cannot_have_one_path() {
     let world = started("clean-same-path");
     write(&world, "dist/page", "1");
-    let source = "edition = 3\njobs = [Job(name='a', files=['app', Files('app/dist', to='app')], command='true')]";
+    let source =
+        "jobs = [Job(name='a', files=['app', Files('app/dist', to='app')], command='true')]";
     let output = world.client(&["deploy", "--dry-run", &write_jobs(&world, source)]);
     assert!(!output.status.success());
     assert_has(&text(&output), &["another Files has the path 'app'"]);
@@ -323,8 +281,7 @@ fn every_kind_of_image_has_the_layout() {
     let world = containers::world("clean-image", &engine, &[], &[]);
     write(&world, "page", "uploaded");
     let source = format!(
-        "edition = 3
-image = '{image}'
+        "image = '{image}'
 base = Service(cluster='local', role='nobody', environment='devel', update_config=UpdateConfig(watch_secs=0),
   files=[Files('app', to='.'), Files('app/page', to='/etc/page')], data=Data('store', 'store'))
 task = Task(processes=[Process(name='main', cmdline='sleep 600')], resources=Resources(cpu=0.1, ram=64*MB, disk=64*MB))

@@ -106,31 +106,24 @@ fn short_names_resolve_for_commands_and_hooks() {
 }
 
 #[test]
-fn edition_2_fits_200_instances_on_two_cores_and_plan_suits_its_reader() {
+fn default_fits_200_instances_on_two_cores_and_plan_suits_its_reader() {
     let mut world = scheduler("no-cpu");
     let mut args = world.agent_args();
     args.push("-resources=cpus:2;mem:9000;disk:16000".to_owned());
     world.start_agent_as(args);
-    let write = |edition: &str, fields: &str| {
+    let write = |fields: &str| {
         let job = format!("Service(command='exec sleep 600', isolate=False, {fields})");
-        fs::write(
-            world.path("app.aurora"),
-            format!("{edition}\njobs = [{job}]"),
-        )
-        .unwrap();
+        fs::write(world.path("app.aurora"), format!("jobs = [{job}]")).unwrap();
     };
     // With its executor, it reserves both cores.
-    write("", "name='busy', cpu=1.99");
+    write("name='busy', cpu=1.99");
     let plan = run(&world, "deploy", 0);
-    assert!(
-        !plan.contains("edition") && !plan.contains('\x1b'),
-        "{plan}"
-    );
-    write("", "name='free', cpu=0");
+    assert!(!plan.contains('\x1b'), "{plan}");
+    write("name='free', cpu=0");
     run(&world, "deploy", 0);
-    write("", "name='many', instances=200");
+    write("name='many', instances=200, cpu=0.05");
     assert_has(&run(&world, "deploy --dry-run", 4), &["Insufficient: CPU"]);
-    write("edition = 2", "name='many', instances=200");
+    write("name='many', instances=200");
     for no_color in ["", "1"] {
         let output = Command::new("python3")
             .args([

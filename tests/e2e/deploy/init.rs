@@ -827,8 +827,7 @@ fn generated_service_keeps_what_it_writes() {
 #[test]
 fn plan_names_what_git_has_not_fetched() {
     let world = scheduler("init-unfetched");
-    let job =
-        "edition = 2\njobs = [Job(name='a', files='.', cron_schedule='0 3 1 1 *', command='true')]";
+    let job = "jobs = [Job(name='a', files='.', cron_schedule='0 3 1 1 *', command='true')]";
     let files = [
         ("site.aurora", job),
         ("logo.png", "version https://git-lfs.github.com/spec/v1\n"),
@@ -931,7 +930,7 @@ fn init_reads_continued_lines_and_says_what_it_has_not_understood() {
 #[test]
 fn deploy_names_an_imported_secret_that_no_job_gets() {
     let world = scheduler("init-unused-secret");
-    let job = "edition = 2\napplication = 'pad'\n\
+    let job = "application = 'pad'\n\
                jobs = [Job(name='a', cron_schedule='0 3 1 1 *', command='true', env={'KEY': Secret('pad-KEY'), 'DB': 'db'})]";
     write(&world, "pad", &[("pad.aurora", job)]);
     let deploy = |line: &str| {

@@ -5,7 +5,6 @@ use crate::security::https::start_self_signed;
 use aurora_client::context::{Context, RealTime, Settings};
 use aurora_client::transport::http::HttpTransport;
 use aurora_client::transport::scheduler::Transport;
-use aurora_harness::releases;
 use aurora_harness::world::{World, role};
 use std::fs::{self, File};
 
@@ -111,36 +110,6 @@ fn scheduler_rejects_invalid_fields() {
     ] {
         project.write(fields);
         assert_contains(&project.run("job create", 4), &[expected]);
-    }
-}
-
-#[test]
-fn older_scheduler_is_reported_instead_of_dropping_fields() {
-    let mut world = World::uninitialized("job-fields-old");
-    let program = releases::install("8001a82", &world.path("old"));
-    let path = format!("--path={}", world.path("db").display());
-    let args = ["log", "initialize", &path].map(str::to_owned);
-    assert!(
-        world
-            .spawn(&program, "initialize", &args)
-            .wait()
-            .unwrap()
-            .success()
-    );
-    world.start_scheduler_by(&program, &world.scheduler_args());
-    world.wait_for_leader();
-    let project = Project { world };
-    project.write("env={'A': 'b'}, cron_schedule='0 3 * * *', cron_timezone='Asia/Tokyo'");
-    let error = project.run("cron schedule", 3);
-    assert_contains(&error, &["too old", "env, cron_timezone, stop_signal"]);
-    for (fields, feature) in [
-        ("setuid=False", "setuid=False"),
-        ("burst='ram'", "no limit"),
-        ("build=Build('make', output='out')", "a Build"),
-        ("env={'A': '{{secret[a]}}'}", "a secret in a value"),
-    ] {
-        project.write(fields);
-        assert_contains(&project.run("job create", 3), &[feature, "0.6.0"]);
     }
 }
 

@@ -19,6 +19,7 @@ pub(crate) mod reporting;
 pub(crate) mod retention;
 pub(crate) mod reverts;
 pub(crate) mod short_form;
+pub(crate) mod stored_jobs;
 pub(crate) mod switch;
 pub(crate) mod undo;
 pub(crate) mod update_settings;

@@ -6,10 +6,7 @@ use aurora_harness::world::{World, role};
 use aurora_testkit::require_root;
 
 fn failure(world: &World, fields: &str) -> String {
-    let source = format!(
-        "edition = 2\njobs = [Job(role='{}', name='a', {fields})]",
-        role()
-    );
+    let source = format!("jobs = [Job(role='{}', name='a', {fields})]", role());
     run(
         world,
         &format!("deploy --yes {}", write_jobs(world, &source)),

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 fn deploy(world: &World, jobs: &str) {
     let source = format!(
-        "edition = 2
-batch = Job(role='{}', isolate=False, command='true')
+        "batch = Job(role='{}', isolate=False, command='true')
 cron = batch(cron_schedule='0 3 1 1 *')
 jobs = [{jobs}]",
         role()

@@ -187,11 +187,11 @@ fn edition_with_a_capital_letter_is_pointed_out() {
     }
 }
 
-/// Deploys a service of edition 2 that fails, and returns the output.
+/// Deploys a service that fails, and returns the output.
 fn failed_deploy(world: &World, fields: &str) -> String {
     let file = write(
         world,
-        &format!("edition = 2\njobs = [Service(name='web', isolate=False, {fields})]"),
+        &format!("jobs = [Service(name='web', isolate=False, {fields})]"),
     );
     let output = world.client(&["deploy", &file]);
     assert!(!output.status.success(), "{fields}");

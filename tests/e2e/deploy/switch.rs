@@ -1,7 +1,6 @@
-//! Edition 2: traffic switches at once, requests judge the release, and an application goes back as a whole.
+//! Traffic switches at once, requests judge the release, and an application goes back as a whole.
 
 use super::plans::{assert_has, read, run, started};
-use aurora_harness::releases;
 use aurora_harness::world::{WAIT_TIMEOUT, World, free_port, role, text, wait};
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -54,8 +53,7 @@ impl App {
     fn write(&self, jobs: &str) -> String {
         let (directory, [web, api]) = (self.world.dir.display(), self.ports);
         let source = format!(
-            "edition = 2
-base = Job(cluster='local', role='{}', environment='prod', paths='{directory}')
+            "base = Job(cluster='local', role='{}', environment='prod', paths='{directory}')
 def service(name, port, version, watch=1, **more):
   return base(name=name, service=True, expose=port, command='python3 {directory}/server.py %s {directory}' % version,
               update_config=UpdateConfig(watch_secs=watch), **more)
@@ -402,39 +400,6 @@ fn batch_job_waits_for_the_watch_of_an_earlier_service() {
     assert_has(
         &output,
         &["the new version failed", "Not deployed: cleanup"],
-    );
-}
-
-#[test]
-fn only_a_client_that_knows_editions_may_drop_their_fields() {
-    let app = App::new("switch-old-client");
-    app.deploy("web('one')", "", 0);
-    let file = app.write("web('two')");
-    let old = releases::install("7180edc", &app.world.path("old"));
-    let source = fs::read_to_string(&file).unwrap();
-    let source = source.replace(&format!(", paths='{}'", app.world.dir.display()), "");
-    fs::write(&file, &source).unwrap();
-    let mut command = Command::new(old);
-    command
-        .args(["deploy", &file])
-        .env("AURORA_CONFIG_ROOT", &app.world.dir);
-    let output = command.env("HOME", &app.world.dir).output().unwrap();
-    assert!(!output.status.success());
-    assert_has(
-        &text(&output),
-        &["this update would drop that", "Nothing was changed"],
-    );
-
-    fs::write(&file, source.replace("edition = 2", "")).unwrap();
-    assert_has(
-        &run(&app.world, &format!("deploy {file}"), 0),
-        &["Note: with edition = 3"],
-    );
-    assert_eq!(get(app.ports[0], "/work").unwrap(), "two");
-    fs::write(&file, source.replace("edition = 2", "edition = 4")).unwrap();
-    assert_has(
-        &run(&app.world, &format!("deploy {file}"), 3),
-        &["unknown edition 4"],
     );
 }
 

@@ -1,8 +1,7 @@
 //! What a failed deploy undoes, and the plans of reverts.
 
-use super::plans::{assert_has, await_agent, key, read, run, started};
+use super::plans::{assert_has, key, read, run, started};
 use crate::images::image_jobs::set_secret_in;
-use aurora_harness::releases;
 use aurora_harness::world::{World, client_program, free_ports, role, text, wait};
 use serde_json::{Value, json};
 use std::fs;
@@ -17,8 +16,7 @@ const BROKEN: &str = "service('last', 'exit 1', watch=15)";
 fn write(world: &World, jobs: &str) -> String {
     let (directory, file) = (world.dir.display(), world.path("app.aurora"));
     let source = format!(
-        "edition = 2
-application = 'shop'
+        "application = 'shop'
 base = Job(cluster='local', role='{}', paths='{directory}')
 def service(name, command, watch=0, **more):
   return base(name=name, service=True, command=command, update_config=UpdateConfig(watch_secs=watch), **more)
@@ -362,8 +360,8 @@ fn plans_point_out_domains_public_ports_data_and_isolation() {
 }
 
 #[test]
-fn new_edition_does_not_list_a_build_as_changed() {
-    let world = started("undo-edition");
+fn build_once_does_not_list_a_build_as_changed() {
+    let world = started("undo-build-once");
     let job =
         "cron('report', 1)(build=Build('mkdir out', output='out', inputs=[], env={'A': 'b'}))";
     deploy(&world, &format!("{job}(build_once=False)"), "", 0);
@@ -536,137 +534,17 @@ fn domain_stays_with_its_new_job_if_the_old_one_cannot_go_back() {
 }
 
 #[test]
-fn scheduler_of_0_7_0_undoes_only_what_is_certain() {
-    let (mut world, [port]) = (World::uninitialized("undo-old-scheduler"), free_ports());
-    let old = releases::install("90b6073", &world.path("old"));
-    let path = format!("--path={}", world.path("db").display());
-    assert!(
-        client(&world, &old, ["log", "initialize"])
-            .arg(path)
-            .status()
-            .unwrap()
-            .success()
-    );
-    world.start_scheduler_by(&old, &world.scheduler_args());
-    world.start_agent();
-    await_agent(&world);
-    deploy(
-        &world,
-        &format!("worker('api', 1), site('web', {port})"),
-        "",
-        0,
-    );
-    let jobs =
-        format!("worker('api', 2), site('web', {port}, watch=300, env={{'A': 'b'}}), {BROKEN}");
-    let output = deploy(&world, &jobs, "--no-watch", 4);
-    assert_has(
-        &output,
-        &["Also rolled back: web", "\"aurora revert JOB\": api"],
-    );
-    let revert = format!("revert {}", write(&world, &jobs));
-    assert_has(
-        &run(&world, &revert, 0),
-        &["back to version 1", "api: reverted"],
-    );
-    await_version(&world, "api", "1");
-
-    let migrate = "base(name='migrate', command='true')";
-    let jobs = format!("worker('db', 1, data='d'), {migrate}, worker('api', 3), {BROKEN}");
-    let output = deploy(&world, &jobs, "", 4);
-    assert_has(
-        &output,
-        &["of their data: db", "previous version needs: api"],
-    );
-}
-
-/// Starts this release on a log that an earlier one has initialized, so at that release's feature level.
-fn started_at_level_of(commit: &str) -> World {
-    let mut world = World::uninitialized(&format!("undo-level-{commit}"));
-    let old = releases::install(commit, &world.path("old"));
-    let mut initialize = client(&world, &old, ["log", "initialize"]);
-    initialize.arg(format!("--path={}", world.path("db").display()));
-    assert!(initialize.status().unwrap().success());
-    world.start_all();
-    await_agent(&world);
-    world
-}
-
-/// Deploys a good, a broken and a regretted version. Returns the command that reverts the last.
-fn regret_a_deploy_after_a_rollback(world: &World) -> String {
+fn revert_of_a_file_skips_a_version_that_was_rolled_back() {
+    let world = started("undo-regret");
     let jobs = |version| format!("worker('api', {version}), cron('report', {version})");
-    deploy(world, &jobs(1), "", 0);
-    deploy(
-        world,
-        "service('api', 'exit 1', watch=15), cron('report', 1)",
-        "",
-        4,
-    );
-    deploy(world, &jobs(3), "", 0);
-    format!("revert {}", write(world, &jobs(3)))
-}
-
-#[test]
-fn revert_below_level_8_fails_if_it_skips_a_service() {
-    let world = started_at_level_of("90b6073");
-    let revert = regret_a_deploy_after_a_rollback(&world);
-    let remedy = format!("revert {}", key("api"));
-    assert_has(
-        &run(&world, &revert, 4),
-        &["report: reverted", &format!("\n  aurora {remedy}")],
-    );
-    await_version(&world, "api", "3");
-    run(&world, &remedy, 0);
-    await_version(&world, "api", "1");
-}
-
-#[test]
-fn revert_at_level_8_skips_nothing() {
-    let world = started_at_level_of("1571d8e");
-    let revert = regret_a_deploy_after_a_rollback(&world);
+    deploy(&world, &jobs(1), "", 0);
+    let broken = "service('api', 'exit 1', watch=15), cron('report', 1)";
+    deploy(&world, broken, "", 4);
+    deploy(&world, &jobs(3), "", 0);
+    let revert = format!("revert {}", write(&world, &jobs(3)));
     assert_has(
         &run(&world, &revert, 0),
         &["api: reverted", "report: reverted"],
     );
-    await_version(&world, "api", "1");
-}
-
-#[test]
-fn clients_prune_while_a_domain_has_no_edge() {
-    let world = started("undo-old-prune");
-    let [port] = free_ports();
-    let web = format!("site('web', {port}, domain='shop.example.com')");
-    for commit in ["90b6073", "1571d8e"] {
-        let old = releases::install(commit, &world.path(commit));
-        deploy(&world, &format!("{web}, cron('report', 1)"), "", 0);
-        let mut prune = client(&world, &old, ["deploy", &write(&world, &web)]);
-        let output = prune.arg("--prune").output().unwrap();
-        assert!(output.status.success(), "{}", text(&output));
-        let status = text(&client(&world, &old, ["status", "--json"]).output().unwrap());
-        assert!(
-            status.contains("degraded") && !status.contains("report"),
-            "{status}"
-        );
-    }
-}
-
-#[test]
-fn client_of_0_7_0_still_undoes_and_reverts() {
-    let world = started("undo-old-client");
-    let old = releases::install("90b6073", &world.path("old"));
-    let run_old = |verb, jobs: &str| {
-        text(
-            &client(&world, &old, [verb, &write(&world, jobs)])
-                .output()
-                .unwrap(),
-        )
-    };
-    deploy(&world, "worker('api', 1)", "", 0);
-    assert_has(
-        &run_old("deploy", &format!("worker('api', 2), {BROKEN}")),
-        &["Also rolled back: api"],
-    );
-    deploy(&world, "worker('api', 3)", "", 0);
-    await_version(&world, "api", "3");
-    assert_has(&run_old("revert", "worker('api', 3)"), &["api: reverted"]);
     await_version(&world, "api", "1");
 }

@@ -1,10 +1,8 @@
 //! Edits of `update_config` that create no new version.
 
-use super::plans::{assert_has, await_agent, command, deploy, started};
-use aurora_harness::releases;
+use super::plans::{assert_has, command, deploy, started};
 use aurora_harness::world::World;
 use serde_json::Value;
-use std::process::Command;
 
 fn web(settings: &str, more: &str) -> String {
     format!("service('web', update_config=UpdateConfig(watch_secs=0, {settings}), {more})")
@@ -81,21 +79,4 @@ fn invalid_edit_fails_the_deploy() {
     let output = deploy(&world, &web("max_per_shard_failures=999999", ""), &[], 10);
     assert_has(&output, &["was not stored", "too many failures"]);
     assert_no_edit(&world, &web("", ""));
-}
-
-#[test]
-fn scheduler_that_drops_an_edit_is_reported() {
-    let mut world = World::uninitialized("settings-old");
-    let old = releases::install("7180edc", &world.path("old"));
-    let log = format!("--path={}", world.path("db").display());
-    let initialized = Command::new(&old)
-        .args(["log", "initialize", &log])
-        .output();
-    assert!(initialized.unwrap().status.success());
-    world.start_scheduler_by(&old, &world.scheduler_args());
-    world.start_agent();
-    await_agent(&world);
-    deploy(&world, &web("", ""), &[], 0);
-    let output = deploy(&world, &web("batch_size=2", ""), &[], 0);
-    assert_has(&output, &["was not stored", "0.7.0 or later"]);
 }

@@ -64,7 +64,7 @@ pub(super) fn deploy(world: &World, job: &str, backup: &str) -> String {
     );
     let path = if job.contains("image") { "'/d', " } else { "" };
     let source = format!(
-        "edition = 2\nbackup = Backup(to=Secret('backups'), paths={store:?}, schedule='0 3 29 2 *')({backup})\n\
+        "backup = Backup(to=Secret('backups'), paths={store:?}, schedule='0 3 29 2 *')({backup})\n\
          jobs = [Service(name='app', role='nobody', environment='devel', data=Data('d', {path}backup=backup),
                          update_config=UpdateConfig(watch_secs=1), {job})]"
     );

@@ -34,8 +34,7 @@ fn project(name: &str) -> World {
 #[track_caller]
 fn deploy(world: &World, fields: &str, flag: &str) -> String {
     let source = format!(
-        "edition = 2
-jobs = [Service(role='{}', name='web', files=Files('app', to='.'), command='exec /usr/bin/python3 server.py',
+        "jobs = [Service(role='{}', name='web', files=Files('app', to='.'), command='exec /usr/bin/python3 server.py',
                 expose=Expose('tcp', {}, http=False), env={{'PORT': '{{{{thermos.ports[tcp]}}}}'}}, {fields})]",
         role(),
         free_port()
@@ -210,15 +209,14 @@ fn printed_steps_rename_a_single_file_before_or_after_the_deploy() {
 }
 
 #[test]
-fn job_of_edition_3_does_not_start_empty_beside_its_renamed_database() {
+fn job_does_not_start_empty_beside_its_renamed_database() {
     if !require_root() {
         return;
     }
     let world = project("renamed-database");
     let deploy = |file: &str, status: i32| {
         let source = format!(
-            "edition = 3
-job = Job(role='{}', name='migrate', data=Data('db', '{file}'))
+            "job = Job(role='{}', name='migrate', data=Data('db', '{file}'))
 script = 'import sqlite3, sys; sqlite3.connect(sys.argv[1]).execute(sys.argv[2])'
 jobs = [job(command='python3 -c \"%s\" {file} VACUUM' % script)]",
             role()

@@ -40,7 +40,7 @@ pub(super) fn await_cleanup(world: &World) {
 pub(super) fn deploy_source(world: &World, source: &str) -> String {
     let (file, store) = (world.path("shop.aurora"), world.path("store"));
     let header = format!(
-        "edition = 2\napplication = 'shop'\nbase = Job(role='nobody', environment='devel')\n\
+        "application = 'shop'\nbase = Job(role='nobody', environment='devel')\n\
          service = base(service=True, update_config=UpdateConfig(watch_secs=1))\n\
          backup = Backup(to=Secret('backups'), paths={store:?}, schedule='0 3 29 2 *')\n"
     );

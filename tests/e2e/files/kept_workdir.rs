@@ -14,10 +14,9 @@ const KEPT: &str = "data=Data('site', '.')";
 
 /// Deploys the directory `app`. In `jobs`, `web` is a service with its files.
 #[track_caller]
-fn deploy_jobs(world: &World, edition: u32, jobs: &str, status: i32) -> String {
+fn deploy_jobs(world: &World, jobs: &str, status: i32) -> String {
     let source = format!(
-        "edition = {edition}
-application = 'site'
+        "application = 'site'
 app = Job(role='{}', files='.', command='exec sleep 600', update_config=UpdateConfig(watch_secs=1))
 web = app(name='web', service=True)
 jobs = [{jobs}]",
@@ -30,7 +29,7 @@ jobs = [{jobs}]",
 
 #[track_caller]
 fn deploy(world: &World, fields: &str) -> String {
-    deploy_jobs(world, 3, &format!("web({fields})"), 0)
+    deploy_jobs(world, &format!("web({fields})"), 0)
 }
 
 /// Returns the words that a script prints in the service.
@@ -119,7 +118,7 @@ fn conflict_is_named_until_it_is_resolved() {
         &run(&world, "doctor", 0),
         &["[release_conflict]", "conf/a.ini"],
     );
-    let failed = deploy_jobs(&world, 3, &format!("web({KEPT}, command='exit 1')"), 4);
+    let failed = deploy_jobs(&world, &format!("web({KEPT}, command='exit 1')"), 4);
     assert_has(
         &failed,
         &["the program's version of these files, which a release has changed too: conf/a.ini"],
@@ -161,10 +160,10 @@ fn disposable_build_directories_templates_and_secrets_are_not_stored() {
              app(name='tick', cron_schedule='0 3 29 2 *', data=Data('site', '.', of='web'), {common},
                  command='cat modules/code conf/private empty/page > seen')"
         );
-        deploy_jobs(&world, 3, &jobs, 0);
+        deploy_jobs(&world, &jobs, 0);
         inside(&world, 0, "echo own | tee empty/page modules/lost.json");
         write(&world, "lib/code", "2\n");
-        deploy_jobs(&world, 3, &jobs, 0);
+        deploy_jobs(&world, &jobs, 0);
         let state = "cat modules/* lib/built ~/tool empty/page conf/* keys/key; echo; realpath modules conf/private";
         let expected =
             "2 2 2 own 0 hush hush /aurora-task/app/modules /aurora-task/app/conf/private";
@@ -212,7 +211,7 @@ fn secret_that_would_miss_home_is_rejected() {
         ),
     ] {
         assert_has(
-            &deploy_jobs(&world, 3, &format!("web({fields})"), 10),
+            &deploy_jobs(&world, &format!("web({fields})"), 10),
             &[expected],
         );
     }
@@ -275,47 +274,35 @@ fn plan_and_scale_reject_what_cannot_keep_its_directory() {
     let world = started("kept-rejected");
     let sharer = "data=Data('site', '.', of='web')";
     let dump = "Backup(to=Secret('b'), dump='a', restore='b')";
-    for (edition, jobs, reason) in [
-        (2, format!("web({KEPT})"), "needs edition = 3"),
+    for (jobs, reason) in [
+        (format!("web({KEPT}, clean_workdir=False)"), "clean_workdir"),
+        (format!("web({KEPT}, instances=2)"), "is for one instance"),
         (
-            3,
-            format!("web({KEPT}, instances=2)"),
-            "is for one instance",
-        ),
-        (
-            3,
             format!("web({KEPT}, instances='per-host')"),
             "is for one instance",
         ),
-        (3, format!("app(name='once', {KEPT})"), "is for a service"),
+        (format!("app(name='once', {KEPT})"), "is for a service"),
         (
-            3,
             format!("web({KEPT}), web(name='worker', {sharer})"),
             "Only a cron job",
         ),
         (
-            3,
             format!("web({KEPT}), app(name='migrate', {sharer})"),
             "Only a cron job",
         ),
         (
-            3,
             "web(data=[Data('site', './'), Data('db', 'db')])".to_owned(),
             "no other Data",
         ),
         (
-            3,
             format!("web({KEPT}, files=Files('.', render=True))"),
             "never stores templates",
         ),
     ] {
-        assert_has(&deploy_jobs(&world, edition, &jobs, 10), &[reason]);
+        assert_has(&deploy_jobs(&world, &jobs, 10), &[reason]);
     }
     let with_dump = format!("web(data=Data('site', '.', backup={dump}))");
-    assert_has(
-        &deploy_jobs(&world, 3, &with_dump, 3),
-        &["cannot have `dump`"],
-    );
+    assert_has(&deploy_jobs(&world, &with_dump, 3), &["cannot have `dump`"]);
     deploy(&world, KEPT);
     for command in [
         "scale web 2".to_owned(),
@@ -337,11 +324,11 @@ fn declaring_the_working_directory_takes_over_its_files() {
     if !require_root() {
         return;
     }
-    // The uploads are a layer, a copy, and a copy in the layout of edition 2.
-    for (edition, old) in [
-        (3, "build='mkdir modules; touch modules/a'"),
-        (3, "isolate=False"),
-        (2, ""),
+    // The uploads are a layer, a copy, and a copy beside the logs.
+    for old in [
+        "build='mkdir modules; touch modules/a'",
+        "isolate=False",
+        "clean_workdir=False",
     ] {
         let world = started("kept-takeover");
         for name in ["code", "settings", "installer", "touched"] {
@@ -350,13 +337,12 @@ fn declaring_the_working_directory_takes_over_its_files() {
         set_secret_in(&world, &key("key"), "hush");
         deploy_jobs(
             &world,
-            edition,
             &format!("web(files=['.', Secret('key', file='key')], {old})"),
             0,
         );
         let script = "mkdir pages ~/.state; echo own | tee pages/a settings ~/.state/b; rm installer; chmod +x touched";
         inside(&world, 0, script);
-        if edition == 3 {
+        if old != "clean_workdir=False" {
             wait("the note", || doctor(&world).contains("files in pages"));
             // With a secret file, it needs isolation.
             let is_suggested = doctor(&world).contains("add Data('site', '.') to");
@@ -364,7 +350,7 @@ fn declaring_the_working_directory_takes_over_its_files() {
         }
         write(&world, "code", "2\n");
         write(&world, "touched", "2\n");
-        let output = deploy(&world, KEPT);
+        let output = deploy(&world, &format!("{KEPT}, isolate=True"));
         assert_has(
             &output,
             &[
@@ -403,7 +389,7 @@ fn new_data_starts_with_the_files_of_the_old_task_or_else_of_the_release() {
     write(&world, "themes/dark/.gitkeep", "");
     let data =
         "data=[Data('db', 'a.db'), Data('uploads', 'static/uploads'), Data('themes', 'themes')]";
-    let failed = deploy_jobs(&world, 3, &format!("web({data}, command='exit 1')"), 4);
+    let failed = deploy_jobs(&world, &format!("web({data}, command='exit 1')"), 4);
     assert_has(
         &failed,
         &[
@@ -424,12 +410,13 @@ fn new_data_starts_with_the_files_of_the_old_task_or_else_of_the_release() {
         "own own own static/uploads/avatars: .gitkeep themes/dark: .gitkeep"
     );
     let batch = "app(name='once', command='test -e themes/dark', data=Data('themes', 'themes'))";
-    deploy_jobs(&world, 3, batch, 0);
-    // COMPAT: an earlier edition starts empty.
+    deploy_jobs(&world, batch, 0);
+    // Without a clean working directory, new data starts empty.
     deploy_jobs(
         &world,
-        2,
-        &batch.replace("once", "old").replace("-e", "! -e"),
+        &batch
+            .replace("'once'", "'old', clean_workdir=False")
+            .replace("-e", "! -e"),
         0,
     );
 }
@@ -473,7 +460,7 @@ fn plan_names_files_that_stay_behind_or_are_deleted() {
     write(&world, "code", "2\n");
     assert!(!deploy(&world, &fields).contains("Attention"));
 
-    let output = deploy_jobs(&world, 3, "web(data=Data('site', 'uploads'))", 3);
+    let output = deploy_jobs(&world, "web(data=Data('site', 'uploads'))", 3);
     assert_has(&output, &["cannot get another path"]);
     let output = deploy(&world, "data=Data('uploads', 'uploads')");
     assert_has(
@@ -506,10 +493,10 @@ fn files_are_taken_over_on_their_host_and_move_with_their_record() {
     let other = |host: &str, data: &str| {
         format!("web(name='other', constraints={{'host': '{host}'}}, {data})")
     };
-    deploy_jobs(world, 3, &other("one", ""), 0);
+    deploy_jobs(world, &other("one", ""), 0);
     cluster.run("exec other -- cp code page");
     assert_has(
-        &deploy_jobs(world, 3, &other("two", KEPT), 0),
+        &deploy_jobs(world, &other("two", KEPT), 0),
         &["The data does not take over these files"],
     );
 }
@@ -580,7 +567,7 @@ fn full_disk_changes_no_file() {
     write(&world, "a", "2\n");
     write(&world, "large", &"x".repeat(2 << 20));
     assert_has(
-        &deploy_jobs(&world, 3, &format!("web({KEPT})"), 4),
+        &deploy_jobs(&world, &format!("web({KEPT})"), 4),
         &["No space left on device"],
     );
     assert_eq!(words(&world, "cat a; ls"), "1 a");

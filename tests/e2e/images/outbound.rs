@@ -115,7 +115,7 @@ fn plan_reports_that_the_hosts_network_blocks_nothing() {
         let job = format!(
             "Service(role='nobody', name='a', image='127.0.0.1:1/a@sha256:' + '0' * 64, {fields})"
         );
-        write_jobs(&world, &format!("edition = 2\njobs = [{job}]"))
+        write_jobs(&world, &format!("jobs = [{job}]"))
     };
     for (fields, expected) in [
         ("", true),

@@ -3,12 +3,12 @@
 use super::containers::{create, job_file, last_message, output, wait_for_terminal_task};
 use super::image_jobs::{succeed, write_jobs};
 use super::registry_proxy::Proxy;
+use crate::deploy::stored_jobs::OldCluster;
 use crate::hosts::commands::{agent_args, expect, wait_for};
 use aurora_harness::engine;
 use aurora_harness::engine::Engine;
 use aurora_harness::job::status_of;
 use aurora_harness::program::Program;
-use aurora_harness::releases;
 use aurora_harness::world::{AURORA, World, free_port, text, wait};
 use aurora_thrift::api::ScheduleStatus;
 use serde_json::json;
@@ -181,16 +181,18 @@ fn image_store_of_release_8173d58_works_without_the_registry() {
     let Some(mut engine) = engine::start("old-store") else {
         return;
     };
-    let world = scheduler("pulls-old-store");
-    let old = releases::install("8173d58", &world.path("old"));
+    let flags = ["-allowed_container_types=DOCKER,MESOS"];
+    let old = OldCluster::without_agent("pulls-old-store", "8173d58", &flags);
+    let world = old.world.view();
     engine.push_with_layer("old", &layer(&world, "true"), &json!({"Env": ["KIND=old"]}));
     let (image, cmdline) = (container(&engine.image.0, "old"), "echo $KIND");
-    let old_agent = agent(&world, &old, &[]);
+    let old_agent = agent(&world, &old.program, &[]);
     assert_eq!(run(&world, "before", &image, cmdline).unwrap(), "old\n");
     let built = container(&engine.image.0, "built");
     engine.push_with_layer("built", &layer(&world, "true"), &json!({"Cmd": ["true"]}));
     run(&world, "stored", &built, "true").unwrap();
     drop(old_agent);
+    let world = old.upgrade();
     let _agent = agent(&world, Path::new(AURORA), &[]);
     // The old record lacks the command. The stored digest supplies it, although the tag has moved.
     engine.push_with_layer("built", &layer(&world, "true"), &json!({"Cmd": ["false"]}));

@@ -199,7 +199,7 @@ fn removed_entry_of_paths_is_noted() {
     let shared = world.path("shared");
     fs::create_dir(&shared).unwrap();
     let source = format!(
-        "edition = 2\njobs = [Service(role='{}', name='shop', paths={shared:?}, command='exec sleep 600')]",
+        "jobs = [Service(role='{}', name='shop', paths={shared:?}, command='exec sleep 600')]",
         role()
     );
     succeed(&world, &format!("deploy {}", write_jobs(&world, &source)));
@@ -234,7 +234,7 @@ fn removed_launcher_is_noted_although_no_process_uses_it() {
             role()
         )
     });
-    let source = format!("edition = 2\njobs = [{}]", jobs.join(", "));
+    let source = format!("jobs = [{}]", jobs.join(", "));
     succeed(&world, &format!("deploy {}", write_jobs(&world, &source)));
     assert!(!succeed(&world, "doctor").contains("cannot start again"));
     script.close().unwrap();

@@ -13,7 +13,7 @@ fn deploy(world: &World, kind: &str, fields: &str) {
         role()
     );
     let settings = "update_config=UpdateConfig(watch_secs=1)";
-    let source = format!("edition = 2\njobs = [{kind}({common}, {settings}, {fields})]");
+    let source = format!("jobs = [{kind}({common}, {settings}, {fields})]");
     run(
         world,
         &format!("deploy --yes {}", write_jobs(world, &source)),

@@ -1,9 +1,8 @@
 //! What other machines can reach, and the address under which a service sees them.
 
-use aurora_harness::releases;
 use aurora_harness::world::{
-    AURORA, WAIT_TIMEOUT, World, client_program, create_shared_dir, exchange, free_ports,
-    processes_below, role, text, wait,
+    AURORA, WAIT_TIMEOUT, World, client_program, create_shared_dir, exchange, free_ports, role,
+    text, wait,
 };
 use aurora_testkit::{require_program, require_root};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -175,32 +174,6 @@ fn only_local_clients_appear_as_loopback() {
     assert_eq!(seen_as(&connect("::1", tcp), "GET /"), "127.0.0.1");
     world.start_agent();
     assert_eq!(seen_as(&remote, "GET /"), "192.0.0.8");
-}
-
-#[test]
-fn keep_alive_client_of_a_0_5_0_forwarder_stops_appearing_as_loopback() {
-    let Some(other) = Machine::next_to_new_host() else {
-        return;
-    };
-    let mut world = World::new("old-forwarder");
-    let old = releases::install("aea4e6b", &world.path("old"));
-    world.start_scheduler();
-    let mut old_agent = world.spawn(&old, "old-agent", &world.agent_args());
-    world.wait_for_leader();
-    let [_, http] = deploy(&world);
-    let kept = other.run(|| connect(HOST_V4, http));
-    assert_eq!(seen_as(&kept, "POST /"), "127.0.0.1");
-
-    old_agent.kill().unwrap();
-    old_agent.wait().unwrap();
-    world.start_agent();
-    wait("the relay", || seen_as(&kept, "POST /") == HOST_V4);
-    let new = other.run(|| connect(HOST_V4, http));
-    assert_eq!(seen_as(&new, "POST /"), HOST_V4);
-    drop(kept);
-    wait("the old forwarder to exit", || {
-        processes_below(&world.path("agent/forwarder")).len() == 1
-    });
 }
 
 #[test]

@@ -132,8 +132,7 @@ http.server.ThreadingHTTPServer(('127.0.0.1', int(os.environ['PORT'])), Handler)
     let port = free_port();
     let release = |status: u16| {
         let source = format!(
-            "edition = 2
-jobs = [Service(role='{}', name='web', files='server.py', isolate=False, expose={port},
+            "jobs = [Service(role='{}', name='web', files='server.py', isolate=False, expose={port},
                 env={{'HOOK': Secret('db'), 'URL': Secret('url')}},
                 command='exec python3 server.py {status}', update_config=UpdateConfig(watch_secs=5))]",
             role()

@@ -245,29 +245,22 @@ fn headless_chromium_renders_a_page() {
 }
 
 #[test]
-fn cron_and_batch_jobs_lose_their_isolation_only_on_purpose() {
+fn cron_and_batch_jobs_become_isolated_only_on_purpose() {
     if !require_root() {
         return;
     }
-    let world = started("isolated-kept");
+    let world = started("isolated-on-purpose");
     let file = world.path("jobs.aurora").display().to_string();
     for job in ["name='batch'", "name='cron', cron_schedule='0 3 1 1 *'"] {
-        // The second is what a client of 0.6.0 makes of the first.
-        for (edition, field, status) in [(2, "", 0), (1, "", 10), (1, "isolate=False", 0)] {
-            let source = format!(
-                "edition = {edition}\njobs = [Job(role='games', command='true', {job}, {field})]"
-            );
+        for (field, status) in [("isolate=False", 0), ("", 4), ("isolate=True", 0), ("", 0)] {
+            let source = format!("jobs = [Job(role='games', command='true', {job}, {field})]");
             fs::write(&file, source).unwrap();
             if status != 0 && job.contains("cron") {
                 let direct = world.client(&["cron", "schedule", "local/games/prod/cron", &file]);
-                assert_has(&text(&direct), &["this would drop that"]);
+                assert_has(&text(&direct), &["/var/tmp"]);
             }
             let output = run(&world, &format!("deploy {file}"), status);
-            assert_eq!(
-                output.contains("this would drop that"),
-                status != 0,
-                "{output}"
-            );
+            assert_eq!(output.contains("/var/tmp"), status != 0, "{output}");
         }
     }
 }

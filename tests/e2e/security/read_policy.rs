@@ -272,7 +272,6 @@ fn required_authentication_hides_job_from_other_roles() {
 #[test]
 fn failed_requests_are_shown_only_to_readers_of_the_logs() {
     const SITE: &str = r#"
-edition = 2
 server = """import http.server as h, os
 class Handler(h.BaseHTTPRequestHandler):
     def do_GET(self): self.send_error(404 if self.path == '/' else 500)

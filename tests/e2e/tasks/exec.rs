@@ -1,5 +1,6 @@
 //! `task exec` and `task cp`: lifetime, limits and file semantics, in every kind of task and across releases.
 
+use crate::deploy::stored_jobs::OldCluster;
 use crate::images::containers;
 use crate::images::containers::{job_file, sleeping};
 use aurora_harness::job::{job_of, status_of, tasks_with_retries};
@@ -334,15 +335,14 @@ fn commands_and_copies_work_in_images_and_docker_containers() {
 }
 
 #[test]
-fn old_and_new_clients_agents_and_executors_work_together() {
-    let Some(mut world) = require_root().then(|| World::new("exec-releases")) else {
+fn commands_and_copies_reach_a_task_of_an_old_executor() {
+    if !require_root() {
         return;
-    };
-    let old = releases::install("8173d58", &world.path("old"));
-    world.start_scheduler();
-    let mut old_agent = world.spawn(&old, "old-agent", &world.agent_args());
-    world.wait_for_leader();
-    let key = Task::start(&world, "plain", "").key;
+    }
+    let old = OldCluster::start("exec-releases", "8173d58");
+    let key = Task::start(&old.world, "plain", "").key;
+    let world = old.upgrade();
+    let previous = releases::install("c00c051", &world.path("previous"));
     fs::create_dir_all(world.path("tree/sub")).unwrap();
     fs::write(world.path("tree/sub/file"), "text").unwrap();
     let check = |world: &World, client: &Path, label: &str| {
@@ -362,10 +362,6 @@ fn old_and_new_clients_agents_and_executors_work_together() {
             assert_eq!(task.local(&format!("{label}/{path}")), "text", "{label}");
         }
     };
-    check(&world, Path::new(AURORA), "old-agent");
-    old_agent.kill().unwrap();
-    old_agent.wait().unwrap();
-    world.start_agent();
-    check(&world, Path::new(AURORA), "old-executor");
-    check(&world, &old, "old-client");
+    check(&world, Path::new(AURORA), "new-client");
+    check(&world, &previous, "previous-client");
 }

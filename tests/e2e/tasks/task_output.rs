@@ -1,5 +1,6 @@
 //! `aurora task logs` and the cap on rotated logs, with the binaries of this release and an earlier one.
 
+use crate::deploy::stored_jobs::OldCluster;
 use aurora_harness::releases;
 use aurora_harness::world::{AURORA, World, client_program, role, text, wait};
 use serde_json::Value;
@@ -145,43 +146,25 @@ fn rotated_logs_of_a_restarting_process_stay_within_its_disk() {
 }
 
 #[test]
-fn logs_work_with_every_mix_of_release_8173d58() {
-    let mut world = World::uninitialized("output-mixed");
-    let old = releases::install("8173d58", &world.path("old"));
-    let (old, new) = (old.as_path(), Path::new(AURORA));
-    let path = format!("--path={}", world.path("db").display());
-    let initialize = ["log", "initialize", &path].map(str::to_owned);
-    assert!(
-        world
-            .spawn(old, "initialize", &initialize)
-            .wait()
-            .unwrap()
-            .success()
-    );
+fn logs_of_an_old_executor_have_no_times() {
+    let old = OldCluster::start("output-mixed", "8173d58");
     let script = "echo out; echo err >&2; exec sleep 1000";
-    let mut jobs = Vec::new();
-    for scheduler in [old, new] {
-        world.kill_scheduler();
-        world.start_scheduler_by(scheduler, &world.scheduler_args());
-        world.wait_for_leader();
-        for (agent, job) in [(old, "old"), (new, "new")] {
-            let _agent = Running(world.spawn(agent, "agent", &world.agent_args()));
-            if scheduler == old {
-                create(&world, job, 1, script, "");
-                jobs.push(job);
-            }
-            for job in &jobs {
-                for client in [old, new] {
-                    wait("both lines", || {
-                        let text = logs_by(&world, client, job, &["--since=1h"]);
-                        ["out\nerr\n", "err\nout\n"].contains(&text.as_str())
-                    });
-                }
-                let stamped = logs(&world, job, &["--timestamps", "--stdout"]);
-                let has_times = scheduler == new && agent == new && *job == "new";
-                assert!(stamped.ends_with(" out\n"), "{stamped}");
-                assert_eq!(stamped.starts_with('-'), !has_times, "{stamped}");
-            }
-        }
+    create(&old.world, "old", 1, script, "");
+    let await_lines = |world: &World, client: &Path, job| {
+        wait("both lines", || {
+            let text = logs_by(world, client, job, &["--since=1h"]);
+            ["out\nerr\n", "err\nout\n"].contains(&text.as_str())
+        });
+    };
+    await_lines(&old.world, &old.program, "old");
+    let world = old.upgrade();
+    create(&world, "new", 1, script, "");
+    let previous = releases::install("c00c051", &world.path("previous"));
+    for job in ["old", "new"] {
+        await_lines(&world, &previous, job);
+        await_lines(&world, Path::new(AURORA), job);
+        let stamped = logs(&world, job, &["--timestamps", "--stdout"]);
+        assert!(stamped.ends_with(" out\n"), "{stamped}");
+        assert_eq!(stamped.starts_with('-'), job == "old", "{stamped}");
     }
 }

@@ -300,11 +300,7 @@ pub(super) fn back_up(
         }
     }
     let round = Vec::from_iter(round);
-    let has_rounds = scope
-        .directories
-        .iter()
-        .any(|it| it.has_rounds == Some(true));
-    if start_round(session, &round, has_rounds).is_err() {
+    if start_round(session, &round).is_err() {
         postponed.extend(owners.iter().map(|it| &it.key));
     } else if !round.is_empty() {
         let names = Vec::from_iter(round.iter().map(ToString::to_string)).join(", ");

@@ -70,11 +70,6 @@ fn check_usage(args: &DataRestore) -> Outcome<()> {
 pub(super) fn restore(session: &mut Session<'_, '_>, args: &DataRestore) -> Outcome {
     check_usage(args)?;
     let scope = Scope::read(session, args)?;
-    if args.from.is_some() && scope.lacks_lineage() {
-        return Err(CommandError::failure(
-            "--from needs feature level 8. Finish the upgrade with 'sudo aurora-log raise-level'.",
-        ));
-    }
     // A SIGHUP during the restore would leave the jobs stopped, without any message to the user.
     block_hangup();
     let notice = InterruptNotice::install();
@@ -193,7 +188,7 @@ fn apply(
     let mut active = active_users(scope, &planned);
     // A directory that was set aside or copied may itself have come from an older backup.
     let has_unknown_age = |(it, parts): &Plan<'_>| it.is_from_other_environment || parts.is_empty();
-    let is_history_unknown = scope.lacks_lineage() || planned.iter().any(has_unknown_age);
+    let is_history_unknown = planned.iter().any(has_unknown_age);
     if !active.is_empty() {
         notice.set(&format!(
             "Interrupted. Nothing was deleted. To start the jobs, run: {}",

@@ -127,7 +127,7 @@ impl<'a> Notes<'a> {
     }
 
     /// Names the other batch jobs in the applications of `owners`. Their times say nothing about the data of another
-    /// job or environment, and are not recorded below feature level 8.
+    /// job or environment.
     pub(super) fn report_other_batch_jobs(
         &self,
         session: &mut Session<'_, '_>,

@@ -55,9 +55,11 @@ impl Scope {
         let beside = targets
             .first()
             .filter(|first| targets.iter().all(|it| it.job.role() == first.job.role()));
+        let directories = data_directories(session, &cluster, ListData::default())?;
+        crate::plan::support::check_level(&cluster, &directories)?;
         Ok(Self {
             deployed: jobs::deployed(session, &cluster, beside)?,
-            directories: data_directories(session, &cluster, ListData::default())?,
+            directories,
             targets,
             from_file,
         })
@@ -103,13 +105,6 @@ impl Scope {
         self.directories
             .iter()
             .filter(|it| job_of(it).as_ref() == Some(&owner.key.job))
-    }
-
-    /// Whether the cluster has yet to finish its upgrade to feature level 8.
-    pub(super) fn lacks_lineage(&self) -> bool {
-        self.directories
-            .iter()
-            .any(|it| it.has_lineage != Some(true))
     }
 
     pub(super) fn select(&self, args: &DataRestore) -> Vec<Wanted<'_>> {

@@ -144,8 +144,7 @@ fn why_not_copyable(
     if found.iter().any(|it| is_lost(it)) || args.host.is_some() && args.host != first.host {
         return Some("its directories are lost, or on another host".to_owned());
     }
-    let reason = "copying its directories needs feature level 9";
-    (first.has_rounds != Some(true)).then(|| reason.to_owned())
+    None
 }
 
 /// Plans a copy of the directories of the job in `--from`, if they are idle. Prints which source is used.

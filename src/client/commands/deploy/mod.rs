@@ -229,56 +229,30 @@ fn plan_all(
         file.application.check_ownership(&steps)?;
     }
     let leftovers = file.application.plan(session, &mut steps)?;
-    if args.prune
-        && let Some(step) = steps.iter().find(|it| it.application.is_none())
-    {
-        return Err(CommandError::failure(format!(
-            "--prune needs schedulers of version 0.6.0 or later at feature level 6, which cluster {} does not have. \
-             Nothing was changed.",
-            step.key.cluster
-        )));
-    }
-    let mut removals = leftovers
-        .iter()
-        .flatten()
-        .filter(|it| args.prune && it.is_prunable);
+    let mut removals = leftovers.iter().filter(|it| args.prune && it.is_prunable);
     if let Some(Leftover { key, .. }) = removals.find(|it| it.is_protected) {
         let message =
             format!("--prune needs the permission removeJob for {key}. Nothing was changed.");
         return Err(CommandError::api(message));
     }
-    steps.iter_mut().for_each(Step::warn_unguarded);
     for step in &mut steps {
         settings::plan(session, step)?;
         data::check_former_workdir(step)?;
     }
-    file.application
-        .check_environment(&steps, leftovers.as_deref().unwrap_or_default())?;
+    file.application.check_environment(&steps, &leftovers)?;
     uploads::warn_about_split_builds(&mut steps);
     sequence::order_domain_moves(&mut steps);
-    data::plan(session, &file.application, leftovers.as_deref(), &mut steps);
+    data::plan(session, &file.application, &leftovers, &mut steps);
     image_users::plan(session, &mut steps);
     secrets::add_secret_warnings(session, &file.application, &mut steps);
     sequence::record_remaining_jobs(&mut steps);
     if steps.iter().any(undo::is_together) {
-        assign_deploy_id(&mut steps);
+        let id = Rng::from_os().uuid();
+        for step in &mut steps {
+            step.deploy_id = Some(id.clone());
+        }
     }
-    Ok((steps, leftovers.unwrap_or_default()))
-}
-
-fn assign_deploy_id(steps: &mut [Step]) {
-    // Below feature level 8, the scheduler does not continue deploys, so one that joins an update reuses its ID.
-    let joined = steps
-        .iter()
-        .find(|it| matches!(it.action, Action::AwaitUpdate(_)));
-    let last = joined.and_then(|it| it.versions.as_ref()?.last_change.clone());
-    let id = last
-        .filter(|it| !it.is_undoable)
-        .and_then(|it| it.deploy_id);
-    let id = id.unwrap_or_else(|| Rng::from_os().uuid());
-    for step in steps {
-        step.deploy_id = Some(id.clone());
-    }
+    Ok((steps, leftovers))
 }
 
 /// A step whose plan has failed has no deployed job, so it gets all warnings. One of them may explain the failure.

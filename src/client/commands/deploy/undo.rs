@@ -89,7 +89,7 @@ pub(super) fn undo(
     keys.sort_by_cached_key(|key| changed.iter().all(|it| it.key != **key));
     let (decisions, advice) = match request(session, &keys, &args) {
         Ok(result) => result,
-        Err(error) if matches!(error.exit, Exit::Api | Exit::Unknown) => {
+        Err(error) if error.exit == Exit::Api => {
             // Without the scheduler's record, any batch job may have run in an interrupted attempt.
             let has_batch = steps[..started].iter().any(|it| it.kind == Kind::Batch);
             let is_certain = update_status(session, failed) == Some(JobUpdateStatus::RolledBack);
@@ -115,7 +115,7 @@ fn update_status(session: &mut Session<'_, '_>, step: &Step) -> Option<JobUpdate
     status_of(&update_details(session, &step.key.cluster, step.started_update.clone()?).ok()??)
 }
 
-/// Without `undoDeploy`, only an update that is still active is known to return to the right version.
+/// Without the permission for `undoDeploy`, only an update that is still active is known to return to the right version.
 fn roll_back_update(
     session: &mut Session<'_, '_>,
     step: &Step,
@@ -132,7 +132,7 @@ fn roll_back_update(
     } else {
         (
             is_certain,
-            "that needs feature level 8 and the permission revertJob; use \"aurora revert JOB\"",
+            "that needs the permission revertJob; use \"aurora revert JOB\"",
         )
     };
     let is_rollback = match (update_status(session, step), &step.started_update) {

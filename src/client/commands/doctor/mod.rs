@@ -294,7 +294,7 @@ fn diagnose(uri: &str, error: &TransportError) -> Problem {
                 ProblemKind::VersionSkew.name(),
                 "the leader is too old to report problems",
                 "",
-                "Upgrade the schedulers to 0.5.0 or later.",
+                "Upgrade the schedulers.",
             )
         },
         TransportError::Denied(_) => critical(

@@ -29,10 +29,7 @@ pub(super) fn convert(job: &Value) -> Result<Option<Isolation>, ValidationError>
         return Ok(None);
     }
     if job["isolate"].is_null() && !paths.is_empty() {
-        return Err(ValidationError::new(
-            ".paths",
-            "needs isolate=True",
-        ));
+        return Err(ValidationError::new(".paths", "needs isolate=True"));
     }
     if job["isolate"] != true {
         return Ok(None);

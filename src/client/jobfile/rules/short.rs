@@ -219,12 +219,15 @@ fn apply_update_defaults(job: &mut Value, kind: JobKind) {
     let is_exposed = text(&job["expose"][0]["name"]).is_some();
     // Do not default to `overlap` for a job that cannot use it, or every plan of an update would warn.
     let can_overlap = !is_assumed_exclusive(job);
-    if has_command_defaults(job, kind) && is_exposed && can_overlap && !has_writable_volume(job)
-    {
+    if has_command_defaults(job, kind) && is_exposed && can_overlap && !has_writable_volume(job) {
         set_default(&mut job["update_config"], "overlap", true);
     }
     let update = &job["update_config"];
-    if kind == JobKind::Aurora && can_overlap && update["overlap"] == true && update["guarded"] != false {
+    if kind == JobKind::Aurora
+        && can_overlap
+        && update["overlap"] == true
+        && update["guarded"] != false
+    {
         set_default(&mut job["update_config"], "switch", true);
     }
     if job["update_config"]["switch"] == true {

@@ -322,13 +322,12 @@ fn update_defaults(edition: &str, fields: &str) -> (bool, bool, i32, i32, bool) 
 }
 
 #[test]
-fn edition_only_chooses_defaults() {
+fn short_job_has_the_same_defaults_with_and_without_an_edition() {
     const PORT: &str = r#""expose": 8000"#;
-    for edition in ["", r#""edition": 1,"#, r#""edition": "enterprise","#] {
-        assert_eq!(update_defaults(edition, PORT), (false, true, 1, 2, false));
+    for edition in ["null", "2", "3", r#""enterprise""#] {
+        let edition = format!(r#""edition": {edition},"#);
+        assert_eq!(update_defaults(&edition, PORT), (true, true, 3, 10, true));
     }
-    let explicit = r#""expose": {"name": "http", "port": 8000, "http": true}, "update_config": {"switch": true}"#;
-    assert_eq!(update_defaults("", explicit), (true, true, 3, 10, true));
     let volume = |mode| {
         format!(
             r#""container": {{"volumes": [{{"host_path": "/a", "container_path": "/b", "mode": "{mode}"}}]}}"#
@@ -358,16 +357,13 @@ fn edition_only_chooses_defaults() {
         (&volume("RW"), (false, false, 1, 2, true)),
     ] {
         assert_eq!(
-            update_defaults(r#""edition": 2,"#, &format!("{PORT}, {fields}")),
+            update_defaults("", &format!("{PORT}, {fields}")),
             expected,
             "{fields}"
         );
     }
     let tcp = r#""expose": {"name": "redis", "port": 6379}"#;
-    assert_eq!(
-        update_defaults(r#""edition": 2,"#, tcp),
-        (true, true, 3, 10, false)
-    );
+    assert_eq!(update_defaults("", tcp), (true, true, 3, 10, false));
     for unknown in ["0", "4", "2.5", r#""2""#] {
         let file = job_file(&format!(r#"{{"edition": {unknown}, "jobs": [{{}}]}}"#));
         let error = load(&request(file.path().to_owned())).unwrap_err();

@@ -208,8 +208,7 @@ impl HttpTransport {
         Ok(Some(response))
     }
 
-    /// Returns the tunnel's agents if `url` goes through it. A leader that predates forwarding redirects to a URL
-    /// outside the tunnel.
+    /// Returns the tunnel's agents if `url` goes through it. A redirect may lead to a URL outside the tunnel.
     fn tunnel_to(&self, url: &str) -> Option<&[ureq::Agent; 2]> {
         self.tunnel
             .as_ref()
@@ -520,8 +519,8 @@ impl HttpTransport {
         second
     }
 
-    /// COMPAT: the redirects of upstream and of releases before 0.6.0 do not identify their sender.
-    fn is_old_follower(&mut self, base: &str) -> bool {
+    /// COMPAT: the redirects of upstream do not identify their sender.
+    fn is_upstream_follower(&mut self, base: &str) -> bool {
         let probe = HttpRequest::repeatable("leaderhealth", "*/*", Method::Get);
         let response = self.post(
             &format!("{base}{}", probe.path),
@@ -553,7 +552,7 @@ impl HttpTransport {
                     || status == StatusCode::TEMPORARY_REDIRECT
                         && (response.headers().contains_key("x-aurora-follower")
                             || auth.header().is_some()
-                                && self.is_old_follower(from.trim_end_matches(message.path)));
+                                && self.is_upstream_follower(from.trim_end_matches(message.path)));
                 auth = auth.redirected(&self.settings, host, &url, is_in_cluster);
                 continue;
             }

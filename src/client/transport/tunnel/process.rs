@@ -200,9 +200,6 @@ fn explain(destination: &Destination, status: Option<i32>) -> String {
         Some(126 | 127) => format!(
             "aurora is not installed on {destination}, or not in the PATH of non-interactive shells there"
         ),
-        Some(status) if status == i32::from(Exit::Usage.code()) => {
-            format!("aurora on {destination} is too old for ssh://; upgrade it to 0.4.0 or later")
-        }
         Some(status) => format!(
             "\"aurora {DIAL_STDIO}\" did not start on {destination} (exit status {status}); \
              the account needs a shell that can run it"

@@ -56,8 +56,7 @@ fn has_only_external_problems(status: &JobStatus) -> bool {
 }
 
 fn is_external(problem: &JobProblem) -> bool {
-    // Schedulers of 0.8.0 do not set `is_external`.
-    problem.is_external == Some(true) || problem.kind == Some(JobProblemKind::Domain)
+    problem.is_external == Some(true)
 }
 
 /// Returns the message of a problem, with the output of its task.

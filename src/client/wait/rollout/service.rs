@@ -57,7 +57,7 @@ pub(crate) fn start(
 
 /// Waits for an update to finish, including any rollback.
 ///
-/// An update has no progress deadline below feature level 6, or if `update start` began it. This client then rolls it
+/// An update has no progress deadline if `update start` began it. This client then rolls it
 /// back if a task cannot be scheduled or makes no progress within `timeout`.
 ///
 /// # Errors

@@ -190,7 +190,7 @@ impl<'k> Watch<'k> {
         let grace = reason.and_then(|reason| match reason.is_temporary {
             Some(true) => None,
             Some(false) => Some(timeouts::UNPLACEABLE_GRACE),
-            None => Some(timeouts::UNPLACEABLE_GRACE_OLD),
+            None => Some(timeouts::UNPLACEABLE_GRACE_UPSTREAM),
         });
         match grace {
             Some(grace) if now.since(*observed.unplaceable_since.get_or_insert(now)) >= grace => {

@@ -73,8 +73,7 @@ impl<'a> Site<'a> {
     fn deploy_with(&self, version: &str, fields: &str, jobs: &str) -> (i32, String) {
         let (name, port, directory) = (self.name, self.port, self.directory.display());
         let source = format!(
-            "edition = 2
-application = '{name}'
+            "application = '{name}'
 base = Job(cluster='local', role='{}', environment='prod', isolate=False)
 web = base(name='{name}', service=True, expose={port},
            env={{'INSTANCE': '{{{{mesos.instance}}}}', 'PASSWORD': 'right'}},

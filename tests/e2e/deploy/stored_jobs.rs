@@ -1,0 +1,221 @@
+//! Jobs that an earlier release has deployed: they keep their values until the next deploy moves them.
+
+use super::build_steps::{inside, write};
+use super::plans::{assert_has, await_agent, key, run};
+use crate::images::image_jobs::set_secret_in;
+use aurora_harness::releases;
+use aurora_harness::world::{World, free_port, role, text};
+use aurora_testkit::require_root;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+const PREVIOUS: &str = "c00c051";
+
+/// A cluster of one host that runs an earlier release.
+pub(crate) struct OldCluster {
+    pub world: World,
+    pub program: PathBuf,
+    agent: Option<Child>,
+}
+
+impl OldCluster {
+    pub(crate) fn without_agent(name: &str, commit: &str, flags: &[&str]) -> Self {
+        let mut world = World::uninitialized(name);
+        world.flags = flags.iter().map(ToString::to_string).collect();
+        let program = releases::install(commit, &world.path("old"));
+        let mut old = Self {
+            world,
+            program,
+            agent: None,
+        };
+        let log = old.world.path("db");
+        old.run(&format!("log initialize --path={}", log.display()));
+        let args = old.world.scheduler_args();
+        old.world.start_scheduler_by(&old.program, &args);
+        old.world.wait_for_leader();
+        old
+    }
+
+    pub(crate) fn start(name: &str, commit: &str) -> Self {
+        let mut old = Self::without_agent(name, commit, &[]);
+        let args = old.world.agent_args();
+        old.agent = Some(old.world.spawn(&old.program, "old-agent", &args));
+        await_agent(&old.world);
+        old
+    }
+
+    /// Runs the old client.
+    #[track_caller]
+    pub(crate) fn run(&self, line: &str) -> String {
+        let output = Command::new(&self.program)
+            .args(line.split(' '))
+            .env("AURORA_CONFIG_ROOT", &self.world.dir)
+            .env("HOME", &self.world.dir)
+            .stdin(Stdio::null())
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{}", text(&output));
+        text(&output)
+    }
+
+    /// Replaces the daemons with those of this release. The tasks keep running.
+    pub(crate) fn upgrade(mut self) -> World {
+        let mut agent = self.agent.take();
+        if let Some(agent) = &mut agent {
+            agent.kill().unwrap();
+            agent.wait().unwrap();
+        }
+        self.world.kill_scheduler();
+        self.world.start_scheduler();
+        self.world.wait_for_leader();
+        if agent.is_some() {
+            self.world.start_agent();
+            await_agent(&self.world);
+        }
+        self.world
+    }
+}
+
+/// Writes a file with the service `web`, and returns the command that deploys it.
+fn deploy_line(world: &World, header: &str, fields: &str) -> String {
+    let source = format!(
+        "{header}
+jobs = [Service(name='web', role='{}', files='.', command='exec python3 -m http.server $PORT',
+                update_config=UpdateConfig(watch_secs=1))({fields})]",
+        role()
+    );
+    write(world, "app.aurora", &source);
+    format!("deploy --yes {}", world.path("app/app.aurora").display())
+}
+
+/// Deploys two versions with 0.9.0, and upgrades. Checks that a restart and a revert keep the old values and the data.
+fn upgraded_with_two_versions(name: &str, header: &str, fields: &str) -> World {
+    let old = OldCluster::start(name, PREVIOUS);
+    write(&old.world, "dist/page", "1");
+    write(&old.world, ".gitignore", "dist");
+    let deploy = deploy_line(&old.world, header, fields);
+    for version in ["1", "2"] {
+        write(&old.world, "code", version);
+        old.run(&deploy);
+    }
+    let script = "echo flow > ~/.flows/a; echo row > shop.db; echo $PWD/shop.db > .flows/path";
+    inside(&old.world, 0, script);
+    let world = old.upgrade();
+    let state = "cat code dist/page ~/.flows/a shop.db; ls -d .logs";
+    for (command, version) in [("restart", 2), ("revert", 1)] {
+        run(&world, &format!("{command} {}", key("web")), 0);
+        let expected = format!("{version}1flow\nrow\n.logs\n");
+        assert_eq!(inside(&world, 0, state), expected, "{command}");
+    }
+    world
+}
+
+const DATA: &str = "data=[Data('flows', '.flows'), Data('db', 'shop.db')]";
+
+#[test]
+fn job_without_an_edition_moves_only_once_its_file_states_isolate() {
+    if !require_root() {
+        return;
+    }
+    let port = free_port();
+    let fields = format!("{DATA}, expose={port}, build=Build('mkdir out', output='out')");
+    let world = upgraded_with_two_versions("stored-unmarked", "", &fields);
+    let file = world.path("app/app.aurora");
+    let update = format!("update start {} {}", key("web"), file.display());
+    for command in [deploy_line(&world, "", &fields), update] {
+        let rejection = run(&world, &command, 4);
+        assert_has(&rejection, &["/var/tmp", "isolate=False", "isolate=True"]);
+    }
+    let first = deploy_line(&world, "edition = 1", &fields);
+    assert_has(&run(&world, &first, 3), &["Remove that line"]);
+    let kept = deploy_line(&world, "", &format!("{fields}, isolate=False"));
+    let plan = run(&world, &format!("{kept} --dry-run"), 0);
+    assert!(!plan.contains("becomes isolated"), "{plan}");
+
+    let moved = deploy_line(&world, "", &format!("{fields}, isolate=True"));
+    assert_has(
+        &run(&world, &moved, 0),
+        &[
+            "becomes isolated",
+            "HOME leave the working directory",
+            "what Git ignores",
+            "no longer uploaded: ",
+            &format!("Expose('http', {port}, http=False)"),
+            "the build runs once",
+        ],
+    );
+    let seen = inside(&world, 0, "cat ~/.flows/a .flows/a shop.db; ls");
+    assert_eq!(seen, "flow\nflow\nrow\ncode\nout\nshop.db\n");
+    // Once the job is isolated, the field is the default like any other.
+    let plan = run(&world, &deploy_line(&world, "", &fields), 0);
+    assert_has(&plan, &["unchanged"]);
+}
+
+#[test]
+fn data_and_its_stored_paths_survive_the_move_from_edition_2() {
+    if !require_root() {
+        return;
+    }
+    let fields = format!(
+        "{DATA}, build='true', expose=Expose('http', {})",
+        free_port()
+    );
+    let world = upgraded_with_two_versions("stored-second", "edition = 2", &fields);
+    let deploy = deploy_line(&world, "edition = 2", &fields);
+    assert_has(
+        &run(&world, &deploy, 0),
+        &[
+            "HOME leave the working directory",
+            "/aurora-task/app",
+            "what Git ignores",
+            "http=False",
+            "dist/page. ",
+        ],
+    );
+    let seen = inside(&world, 0, "cat ~/.flows/a .flows/a $(cat .flows/path)");
+    assert_eq!(seen, "flow\nflow\nrow\n");
+    write(&world, "code", "3");
+    assert!(!run(&world, &deploy, 0).contains("HOME"));
+}
+
+#[test]
+fn file_with_edition_3_its_backups_and_the_edge_plan_no_change() {
+    if !require_root() {
+        return;
+    }
+    let old = OldCluster::start("stored-third", PREVIOUS);
+    set_secret_in(&old.world, &key("backups"), "RESTIC_REPOSITORY=/nowhere");
+    let fields = format!(
+        "expose={}, build='true', data=Data('db', 'shop.db', backup=Backup(to=Secret('backups')))",
+        free_port()
+    );
+    old.run(&deploy_line(&old.world, "edition = 3", &fields));
+    // Without a host, the edge needs no Caddy.
+    let edge = "edge enable --yes --except=127.0.0.1";
+    old.run(edge);
+    let assert_unchanged = |world: &World| {
+        for header in ["edition = 3", ""] {
+            let plan = run(world, &deploy_line(world, header, &fields), 0);
+            assert_eq!(plan.matches("  unchanged ").count(), 2, "{plan}");
+            assert!(!plan.contains("update_config"), "{plan}");
+        }
+        run(world, edge, 0);
+        let versions = run(world, "job versions local/aurora-edge/prod/https --json", 0);
+        assert_eq!(versions.matches("\"outcome\"").count(), 1, "{versions}");
+    };
+    // The client is upgraded before the leader.
+    assert_unchanged(&old.world);
+    assert_unchanged(&old.upgrade());
+}
+
+#[test]
+fn client_rejects_a_scheduler_that_would_drop_fields() {
+    for (commit, status, reason) in [
+        ("8001a82", 20, "too old for this command"),
+        ("1571d8e", 3, "too old for this client"),
+    ] {
+        let old = OldCluster::without_agent(&format!("stored-{commit}"), commit, &[]);
+        let deploy = deploy_line(&old.world, "", "");
+        assert_has(&run(&old.world, &deploy, status), &[reason]);
+    }
+}
