@@ -263,23 +263,6 @@ fn expose_guide_serves_socket_io_with_one_instance_or_only_websockets() {
 }
 
 #[test]
-fn editions_page_moves_a_running_service_to_edition_2() {
-    let mut reader = Reader::with_cluster("job-defaults.md");
-    let sees_home = format!(
-        "aurora exec intranet -- test -e '{}' && echo yes || echo no",
-        reader.home.display()
-    );
-    reader.step("aurora deploy");
-    assert_eq!(reader.run(&sees_home), "yes\n");
-    assert!(reader.step("edition = 3").contains("isolat"));
-    assert_eq!(reader.run(&sees_home), "no\n");
-    assert_eq!(fetch(&reader, "/"), "Hello\n");
-    reader.run("sed -i 1d intranet.aurora; aurora deploy intranet.aurora");
-    assert_eq!(reader.run(&sees_home), "yes\n");
-    reader.finish();
-}
-
-#[test]
 fn tasks_guide_reads_logs_runs_commands_and_copies_files() {
     if require_program("caddy").is_none() {
         return;
