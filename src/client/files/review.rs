@@ -45,7 +45,7 @@ impl Hazard {
             ),
             Self::Database => (
                 "SQLite databases that Git ignores",
-                "Every task would start with these local contents. Exclude them with Files(..., gitignore=True) or in \
+                "Every task would start with these local contents. Remove gitignore=False, or exclude them in \
                  .auroraignore, and declare the database with Data",
             ),
             Self::NotFetched => (

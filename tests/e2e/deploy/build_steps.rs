@@ -22,7 +22,7 @@ touch -d @1000.123456789 dist/code; find lib/code -mtime -1 | grep -q .";
 const INSPECT: &str =
     "echo $(ls . dist .venv/lib/) $(stat -c %h .venv/link) $(stat -c %.9Y dist/code) $PWD";
 const TREE: &str = ".: compile deps dist install lib .venv/lib/: code generated dist: code \
-                    2 1000.123456789 /aurora-sandbox\n";
+                    2 1000.123456789 /aurora-task/app\n";
 pub(super) const STEPS: &str =
     "build=[Build('sh -e install {{dir}}', inputs=['deps', 'install']), 'sh -e compile {{dir}}']";
 

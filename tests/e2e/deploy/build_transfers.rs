@@ -31,7 +31,7 @@ fn layer_with(world: &World, host: &str, file: &str) -> Option<PathBuf> {
     let all = fs::read_dir(world.path(host).join("builds")).ok()?;
     all.flatten()
         .map(|it| it.path())
-        .find(|it| it.join("tree").join(file).exists())
+        .find(|it| it.join("tree/app").join(file).exists())
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn damaged_result_is_built_again_and_reported_until_a_restart() {
     let _one = join(&world, "one");
     deploy(&world, &format!("{}, instances=1", spread(STEPS)), &[], 0);
     let layer = layer_with(&world, "one", ".venv/count").unwrap();
-    fs::write(layer.join("tree/.venv/count"), "y\n").unwrap();
+    fs::write(layer.join("tree/app/.venv/count"), "y\n").unwrap();
     let _two = join(&world, "two");
     run(&world, "scale web 2", 0);
     assert_ne!(inside(&world, 0, "tool"), inside(&world, 1, "tool"));

@@ -31,11 +31,13 @@ fn project(name: &str) -> World {
     world
 }
 
+/// Deploys without a clean working directory, so that new data starts empty. `kept_workdir` tests the default.
 #[track_caller]
 fn deploy(world: &World, fields: &str, flag: &str) -> String {
     let source = format!(
         "jobs = [Service(role='{}', name='web', files=Files('app', to='.'), command='exec /usr/bin/python3 server.py',
-                expose=Expose('tcp', {}, http=False), env={{'PORT': '{{{{thermos.ports[tcp]}}}}'}}, {fields})]",
+                expose=Expose('tcp', {}, http=False), env={{'PORT': '{{{{thermos.ports[tcp]}}}}'}},
+                clean_workdir=False, {fields})]",
         role(),
         free_port()
     );
@@ -327,10 +329,10 @@ fn ignored_database_is_named_unless_gitignore_omits_it() {
         run(&world, &format!("deploy --dry-run --list-files {file}"), 0)
     };
     assert_has(
-        &plan("'app'"),
+        &plan("Files('app', gitignore=False)"),
         &["databases that Git ignores: app/local.db. "],
     );
-    let output = plan("Files('app', gitignore=True)");
+    let output = plan("'app'");
     assert!(
         !output.contains("local.db") && output.contains("reference.db"),
         "{output}"
