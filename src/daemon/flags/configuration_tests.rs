@@ -2,9 +2,7 @@
 
 use super::remedy_tests::{AGENT, SCHEDULER};
 use super::{SCHEDULER_FLAGS, Values};
-use aurora_testkit::{repository, temp_dir};
-use std::fs;
-use std::process::Command;
+use aurora_testkit::temp_dir;
 
 #[test]
 fn drop_ins_replace_packaged_values_without_a_warning() {
@@ -103,37 +101,4 @@ true ||
     SCHEDULER.start("deb", text, &[]).unwrap();
     let text = r#"AURORA_FLAGS=("${AURORA_FLAGS[@]}" -ip=::); AURORA_FLAGS+=(-hostname=a)"#;
     SCHEDULER.start("rpm", text, &[]).unwrap();
-}
-
-#[test]
-fn older_release_does_not_start_without_the_drop_ins() {
-    let temp = temp_dir("downgrade");
-    let functions = repository().join("packaging/bin/check-flags-for-downgrade");
-    let script = fs::read_to_string(functions)
-        .unwrap()
-        .replace("/etc/aurora", ".")
-        .replace(
-            "/usr/lib/aurora",
-            &repository().join("packaging/bin").to_string_lossy(),
-        )
-        + r#"
-mkdir agent.d; printf A=1 > file; echo '# -a' > agent.d/a.flags
-guard_drop_ins agent file; sh -euf file
-ln -s unmounted alone; guard_drop_ins agent alone; sh -euf alone 2>&1 | grep -c 'Restore that file'
-echo 'exit 7' > unmounted; sh -euf alone || status=$?; [ $status = 7 ]
-echo -require_login_to_read >> agent.d/a.flags
-guard_drop_ins agent file; sh -euf file && exit 1
-aurora_drop_ins=agent.d sh -euf file
-ln -s "it's/absent" link
-for _ in 1 2; do guard_drop_ins agent link 2>&1 | grep -c 'flags to the file that link includes'; done
-aurora_drop_ins=agent.d bash link && exit 1
-mkdir "it's"; printf 'B=2\r\n' > "it's/absent"; bash link && exit 1
-rm agent.d/a.flags; . ./file; . ./link; [ $A$B = 12 ]
-ln -s absent agent.d/b.flags; guard_drop_ins agent second; sh -euf second && exit 1
-rm -r agent.d; ln -s absent agent.d; guard_drop_ins agent third; sh -euf third && exit 1
-rm agent.d; sh -euf second; sh -euf third"#;
-    let mut command = Command::new("sh");
-    command.args(["-ec", &script]).current_dir(temp.path());
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
 }

@@ -339,12 +339,11 @@ impl Values {
             FlagSupport::Unsupported(_) | FlagSupport::Supported => None,
         };
         let ignored = self.table.iter().filter(is_given).filter_map(warn);
-        let replaced = self.downgrade_warnings().chain(self.lost_settings());
         let quoted = self.given.iter().filter(|it| quote_around(it.1).is_some());
         let quoted = quoted.map(|(name, _)| {
             format!("the quotes around the value of -{name} are part of it; remove them unless that is intended")
         });
-        ignored.chain(replaced).chain(quoted).collect()
+        ignored.chain(self.lost_settings()).chain(quoted).collect()
     }
 
     /// The value as a string; `None` if it was not given and has no default.

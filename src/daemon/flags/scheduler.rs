@@ -22,7 +22,7 @@ table! {
     allow_privileged_ports: Text = "", supported,
         "Ports below 1024 that roles may expose, as comma-separated ROLE:PORT pairs: shop:80,shop:443";
     allow_public_networks: Text = "all", supported,
-        "Public addresses and networks whose anonymous callers get more than health checks: a comma-separated list, all or none; new package installations use none";
+        "Public addresses and networks whose anonymous callers get more than health checks: a comma-separated list, all or none; the packages use none";
     allowed_container_types: Text = "MESOS", supported,
         "Comma-separated container types that jobs may use: MESOS, DOCKER";
     allowed_job_environments: Text = "^(prod|devel|test|staging\\d*)$", supported,
@@ -40,7 +40,7 @@ table! {
     backup_interval: Time = "1hrs", supported,
         "Interval between backups; 0 means -dlog_snapshot_interval";
     close_task_ports: Bool = "false", supported,
-        "Close the task ports behind exposed ports to all but the cluster's hosts; new package installations enable it";
+        "Close the task ports behind exposed ports to all but the cluster's hosts; the packages enable it";
     cluster_name: Text = "", supported,
         "Name of the cluster, as shown to clients and in the web UI; required";
     cron_catch_up_window: Time = "15mins", supported,
@@ -262,11 +262,11 @@ table! {
     preemption_slot_search_interval: Time = "1mins" [> 0], supported,
         "Interval between preemption searches";
     private_image_networks: Bool = "false", supported,
-        "Default to network='private' for new jobs with an image and no processes; new package installations enable it";
+        "Default to network='private' for new jobs with an image and no processes; the packages enable it";
     protected_mode: Bool = "false", supported,
         "Without HTTP authentication, accept changes only on -local_socket: from each Unix user for the role of the same name, and from root for all roles";
     public_reads: Bool = "true", supported,
-        "Allow anonymous reads of configuration, output and sandboxes; if false, only of health, metrics, endpoints and job states. New package installations set it to false";
+        "Allow anonymous reads of configuration, output and sandboxes; if false, only of health, metrics, endpoints and job states. The packages set it to false";
     receive_revocable_resources: Bool = "false", supported,
         "Use the -revocable_resources of agents; otherwise tasks of revocable tiers stay pending";
     reconciliation_explicit_batch_interval: Time = "5secs" [> 0], supported,
@@ -290,7 +290,7 @@ table! {
     require_login_to_read: Bool = "false", supported,
         "Require authentication for reads; task output then also requires a permission for the job";
     rotate_task_logs: Bool = "false", supported,
-        "Rotate the logs of processes without a Logger, within half of the task's disk limit. New package installations set it to true";
+        "Rotate the logs of processes without a Logger, within half of the task's disk limit. The packages set it to true";
     scheduling_max_batch_size: Int = "3" [> 0], ignored("writes are batched automatically"),
         "Maximum number of scheduling attempts per write";
     serverset_endpoint_name: Text = "http", supported,

@@ -12,6 +12,8 @@ use aurora_model::settings::{self, NAMES, OwnFlags, SettingValues};
 
 /// The drop-in file into which a restore copies the flags of the former leader.
 pub(crate) const RESTORED_FILE: &str = "restored.flags";
+/// The drop-in file in which a package upgrade keeps an earlier default.
+const UPGRADE_FILE: &str = "00-upgrade.flags";
 
 /// A flag that can be a setting.
 #[derive(Clone, Copy)]
@@ -96,7 +98,8 @@ impl Values {
             // A restored scheduler flag may have come from the former leader's join, not from an operator. A join
             // copies no agent policy, so restored agent flags do count.
             Some(Source::DropIn(file, _)) => {
-                !file.ends_with(RESTORED_FILE) || find(SCHEDULER_FLAGS, name).is_none()
+                let is_generated = file.ends_with(RESTORED_FILE) || file.ends_with(UPGRADE_FILE);
+                !is_generated || find(SCHEDULER_FLAGS, name).is_none()
             }
             Some(Source::Shell(_)) => self.is_changed(name) || !PRESET.contains(&name),
         }
@@ -151,7 +154,8 @@ mod tests {
 
     #[test]
     fn only_flags_that_an_operator_wrote_take_precedence() {
-        let drop_ins: [(&str, &[u8]); 2] = [
+        let drop_ins: [(&str, &[u8]); 3] = [
+            (UPGRADE_FILE, b"-rotate_task_logs=false"),
             ("local.flags", b"-allow_burst=true"),
             (RESTORED_FILE, b"-max_tasks_per_job=5"),
         ];

@@ -101,14 +101,6 @@ impl Values {
         self.file_warnings.iter().cloned().chain(lost).collect()
     }
 
-    /// One line for each packaged value that its own file replaces. Only older releases reject that.
-    pub(super) fn downgrade_warnings(&self) -> impl Iterator<Item = String> {
-        let repeated = |it: &&Replaced| self.is_packaged(it) && matches!(it.by, Source::Shell(_));
-        self.replaced.iter().filter(repeated).map(|Replaced { name, value, .. }| {
-            format!("-{name}={value} has no effect: a later -{name} replaces it; remove it before a downgrade")
-        })
-    }
-
     fn is_packaged(&self, replaced: &Replaced) -> bool {
         let (name, value) = (replaced.name, replaced.value.as_str());
         let is_default = find(self.table, name).is_some_and(|it| it.default == value);

@@ -42,37 +42,25 @@ const REQUIRED: &[&str] = &[
 /// Flags that the operator must set to the leader's value. They only work together with [`REQUIRED`] ones.
 const MATCHED: &[&str] = &["http_authentication_mechanism", "require_login_to_read"];
 
-/// Flags whose packaged default depends on the release that was installed first. The leader's value always applies.
-const PACKAGE_DEPENDENT: &[&str] = &[
+/// Flags whose packaged default differs from the built-in one, so the leader sends them whatever their value.
+const PACKAGE_DEFAULTS: &[&str] = &[
+    "allow_public_networks",
     "close_task_ports",
     "private_image_networks",
     "rotate_task_logs",
 ];
 
-/// A flag that is shared like those in [`PACKAGE_DEPENDENT`]. It is omitted if it has the built-in default, so that
-/// releases without the flag can still join.
-const PUBLIC_NETWORKS: &str = "allow_public_networks";
-
-/// Flags that a marker file in `/etc/aurora` relaxes, each with its restrictive value and that file.
-const ACCESS: &[(&str, &str, &str)] = &[
-    ("protected_mode", "true", "unprotected"),
-    ("public_reads", "false", "public-reads"),
-];
+/// Flags of access control, each with its restrictive value. They are compared instead of inherited.
+const ACCESS: &[(&str, &str)] = &[("protected_mode", "true"), ("public_reads", "false")];
 
 /// Returns the flags that the leader sends to a joining scheduler. Secret values are replaced with a placeholder.
 pub(crate) fn shared(flags: &Values) -> Vec<(String, String)> {
     let is_shared = |name: &str| {
-        PACKAGE_DEPENDENT.contains(&name) || flags.is_changed(name) && !PER_HOST.contains(&name)
+        PACKAGE_DEFAULTS.contains(&name) || flags.is_changed(name) && !PER_HOST.contains(&name)
     };
     let shared = flags.effective().into_iter().filter(|it| is_shared(it.0));
     let owned = |(name, value): (&str, std::borrow::Cow<'_, str>)| (name.into(), value.into());
     shared.map(owned).collect()
-}
-
-/// Returns the flag that the leader has omitted because it admits all public networks.
-fn omitted_public_networks(leader: &[(String, String)]) -> Option<(String, String)> {
-    let is_omitted = leader.iter().all(|it| it.0 != PUBLIC_NETWORKS);
-    is_omitted.then(|| (PUBLIC_NETWORKS.to_owned(), "all".to_owned()))
 }
 
 /// The flags that a scheduler inherits, and warnings about differences that remain.
@@ -118,9 +106,7 @@ pub(super) fn inherit(
         } else if name == "ip" {
             let warning = "the leader restricts its ports with -ip, but this scheduler listens on all addresses";
             inherited.warnings.extend((!is_set).then(|| warning.into()));
-        } else if ["cluster_name", PUBLIC_NETWORKS].contains(&name)
-            || PACKAGE_DEPENDENT.contains(&name)
-        {
+        } else if name == "cluster_name" || PACKAGE_DEFAULTS.contains(&name) {
             inherited.flags.push((name.to_owned(), value.clone()));
         } else if own.is_chosen(name) && !is_equal {
             inherited.warnings.push(format!(
@@ -137,20 +123,19 @@ pub(super) fn inherit(
             missing.join(" ")
         ));
     }
-    inherited.flags.extend(omitted_public_networks(leader));
-    for (name, restrictive, marker) in ACCESS {
+    for (name, restrictive) in ACCESS {
         // Both default to the permissive value, so the leader sends only the restrictive one.
         let is_restricted = leader.iter().any(|it| it.0 == *name);
         match (is_restricted, own.text(name) == Some(restrictive)) {
             (true, false) => {
                 return Err(format!(
                     "this scheduler would be more permissive than the cluster, which has -{name}={restrictive}. \
-                     Delete /etc/aurora/{marker} or remove the flag from {}, and run this command again", source(name)
+                     Remove the flag from {}, and run this command again", source(name)
                 ));
             }
             (false, true) => inherited.warnings.push(format!(
                 "this scheduler has -{name}={restrictive}, unlike the leader, so anonymous clients lose access \
-                 while it leads. To match the cluster, create /etc/aurora/{marker} and restart the scheduler"
+                 while it leads. To match the cluster, copy the leader's -{name} to {file} and restart the scheduler"
             )),
             _ => {}
         }
@@ -193,20 +178,19 @@ mod tests {
         let leader = "-cron_timezone=CET -max_tasks_per_job=7 -http_port=1 -backup_dir=/b";
         let inherited = compare(leader, "-max_tasks_per_job=8").unwrap();
         let names = inherited.flags.iter().map(|it| it.0.as_str());
-        let names: Vec<_> = names.filter(|it| !PACKAGE_DEPENDENT.contains(it)).collect();
-        assert_eq!(names, ["cron_timezone", PUBLIC_NETWORKS]);
+        let names: Vec<_> = names.filter(|it| !PACKAGE_DEFAULTS.contains(it)).collect();
+        assert_eq!(names, ["cron_timezone"]);
         assert!(inherited.warnings[0].contains("-max_tasks_per_job"));
     }
 
     #[test]
-    fn public_networks_follow_the_leader_whatever_was_installed_here() {
+    fn public_networks_follow_the_leader() {
         let new = "-allow_public_networks=none";
         for (leader, own, expected) in [("", new, "all"), (new, "", "none"), (new, new, "none")] {
             let inherited = compare(leader, own).unwrap();
-            let flag = (PUBLIC_NETWORKS.to_owned(), expected.to_owned());
+            let flag = ("allow_public_networks".to_owned(), expected.to_owned());
             assert!(inherited.flags.contains(&flag), "{inherited:?}");
         }
-        assert!(shared(&values("")).iter().all(|it| it.0 != PUBLIC_NETWORKS));
     }
 
     #[test]
@@ -215,8 +199,8 @@ mod tests {
         assert_eq!(compare("", PACKAGED).unwrap().warnings.len(), 2);
         let basic = "-http_authentication_mechanism=BASIC -shiro_ini_path=/a";
         for (leader, own, expected) in [
-            (PACKAGED, "-public_reads=false", "/etc/aurora/unprotected"),
-            (PACKAGED, "-protected_mode=true", "/etc/aurora/public-reads"),
+            (PACKAGED, "-public_reads=false", "has -protected_mode=true"),
+            (PACKAGED, "-protected_mode=true", "has -public_reads=false"),
             (basic, PACKAGED, "mechanism=BASIC -shiro_ini_path=VALUE "),
             ("-require_login_to_read", basic, "-require_login_to_read"),
             ("-tls_key_file=/k", PACKAGED, "-tls_key_file"),

@@ -8,22 +8,39 @@ use crate::daemon::flags::{Source, Values};
 use crate::daemon::join::installation::Installation;
 use crate::daemon::join::settings::PER_HOST;
 use crate::daemon::join::{AGENT, SCHEDULER, install::SCHEDULER_USER, io_error};
+use aurora_base::advice::set_setting;
 use aurora_base::{config_file, durable, missing::MissingOk};
 use aurora_client::context::Context;
+use aurora_model::settings::NAMES;
 use nix::unistd::User;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Component, Path, PathBuf};
 
 const ETC: &str = "/etc/aurora";
 /// The entries of [`ETC`] that are not installed as they are.
-const NOT_COPIED: [&str; 5] = [
-    "agent.d",
-    "clusters.json",
-    "joined",
-    "scheduler.d",
+const NOT_COPIED: [&str; 4] = ["agent.d", "clusters.json", "joined", "scheduler.d"];
+/// The entries of [`ETC`] with which releases up to 0.9.0 kept earlier defaults. A downgrade would read them again.
+const MARKERS: [&str; 9] = [
+    "downgraded",
+    "downgraded-networks",
+    "host-networks",
+    "open-task-ports",
+    "public-networks",
+    "public-reads",
     "skip-unreadable",
+    "unprotected",
+    "unrotated-task-logs",
+];
+/// The flags that the packages close, each with its built-in default, which is open.
+const OPEN: [(&str, &str); 5] = [
+    ("allow_public_networks", "all"),
+    ("close_task_ports", "false"),
+    ("private_image_networks", "false"),
+    ("protected_mode", "false"),
+    ("public_reads", "true"),
 ];
 /// In addition to [`PER_HOST`], the flags for a host's addresses, disks and size.
 const OF_FORMER_HOST: [&str; 12] = [
@@ -69,9 +86,57 @@ fn below(directory: &str, path: &Path) -> PathBuf {
 /// Whether a file returns to its former path. A backup must not write to the rest of the system.
 fn is_copied(path: &Path) -> bool {
     path.components().all(|it| it != Component::ParentDir)
-        && path
-            .strip_prefix(ETC)
-            .is_ok_and(|rest| !NOT_COPIED.iter().any(|it| rest.starts_with(it)))
+        && path.strip_prefix(ETC).is_ok_and(|rest| {
+            !NOT_COPIED
+                .iter()
+                .chain(&MARKERS)
+                .any(|it| rest.starts_with(it))
+        })
+}
+
+/// Whether a file that operators edit has this flag of the scheduler. Otherwise it was a default, or a copy of one.
+fn is_written(manifest: &Manifest, name: &str) -> bool {
+    let is_edited = |path: &Path| {
+        let is_drop_in = path.parent() == drop_in(SCHEDULER).parent()
+            && path.extension().is_some_and(|it| it == "flags");
+        // The shell file has the name of its daemon.
+        is_drop_in && !path.ends_with(RESTORED_FILE) || path.ends_with(SCHEDULER)
+    };
+    let has_flag = |line: &str| {
+        let code = line.split_once('#').map_or(line, |it| it.0);
+        code.replace('-', "_").contains(name)
+    };
+    let edited = manifest.files.iter().filter(|it| is_edited(it.0));
+    edited
+        .filter_map(|it| hex::decode(&it.1.content).ok())
+        .any(|it| String::from_utf8_lossy(&it).lines().any(has_flag))
+}
+
+/// Returns the former scheduler's flags without the open values that no operator chose, and a warning for each of those
+/// that this host closes.
+fn scheduler_flags(manifest: &Manifest, own: &Values) -> (BTreeMap<String, String>, Vec<String>) {
+    let mut flags = manifest.flags.get(SCHEDULER).cloned().unwrap_or_default();
+    // The packaged default would delete output that the former scheduler kept.
+    flags
+        .entry("rotate_task_logs".into())
+        .or_insert("false".into());
+    let mut warnings = Vec::new();
+    for (name, open) in OPEN {
+        let given = flags.get(name);
+        if given.is_some_and(|it| it != open || is_written(manifest, name)) {
+            continue;
+        }
+        flags.remove(name);
+        warnings.extend((own.text(name) != Some(open)).then(|| {
+            let advice = if NAMES.contains(&name) {
+                format!("run '{}'", set_setting(name, open))
+            } else {
+                format!("add -{name}={open} to {ETC}/scheduler.d/local.flags and restart the scheduler")
+            };
+            format!("The former scheduler's default -{name}={open} is not restored. To open this again, {advice}")
+        }));
+    }
+    (flags, warnings)
 }
 
 /// Writes a file that the scheduler can read, whatever the umask.
@@ -156,14 +221,12 @@ pub(super) fn install(
             replace(path, file, ctx)?;
         }
     }
-    // Read the flags again: restored marker files may have changed the defaults of the startup scripts.
-    let local = Installation::read()?;
-    for (daemon, own) in [
-        (SCHEDULER, &local.scheduler.ok_or(NO_SCHEDULER)?),
-        (AGENT, &local.agent),
-    ] {
-        install_flags(manifest, daemon, own, is_rehearsal, ctx)?;
-    }
+    let scheduler = local.scheduler.as_ref().ok_or(NO_SCHEDULER)?;
+    let (flags, warnings) = scheduler_flags(manifest, scheduler);
+    warnings.iter().for_each(|it| ctx.warn(it));
+    install_flags(manifest, SCHEDULER, &flags, scheduler, is_rehearsal, ctx)?;
+    let flags = manifest.flags.get(AGENT).cloned().unwrap_or_default();
+    install_flags(manifest, AGENT, &flags, &local.agent, is_rehearsal, ctx)?;
     ctx.info(&format!(
         "Installed the configuration in {ETC}, without the former clusters.json, environment variables and unit \
          overrides. All original files are in {WORK}/former"
@@ -174,6 +237,7 @@ pub(super) fn install(
 fn install_flags(
     manifest: &Manifest,
     daemon: &str,
+    former: &BTreeMap<String, String>,
     own: &Values,
     is_rehearsal: bool,
     ctx: &mut Context<'_>,
@@ -182,7 +246,7 @@ fn install_flags(
         "# Written by 'aurora backup restore'.\n".to_owned(),
         Vec::new(),
     );
-    for (name, value) in manifest.flags.get(daemon).into_iter().flatten() {
+    for (name, value) in former {
         let (name, mut value) = (name.as_str(), value.clone());
         // The packages set the socket only while its directory exists.
         if name == "local_socket" || own.has(name) && own.text(name) == Some(&value) {
@@ -250,4 +314,55 @@ pub(super) fn add_cluster(name: &str, ctx: &mut Context<'_>) -> Result<()> {
         format!("{:#}\n", Value::from(entries)).as_bytes(),
         0o644,
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::flags::SCHEDULER_FLAGS;
+
+    #[test]
+    fn only_open_values_that_an_operator_wrote_are_restored() {
+        let files = [
+            ("/etc/aurora/public-networks", "-allow_public_networks=all"),
+            ("/etc/aurora/scheduler.d/a.flags", "-close-task-ports=false"),
+            (
+                "/etc/aurora/scheduler.d/b.flags",
+                "# -allow_public_networks=all",
+            ),
+            (
+                "/etc/aurora/scheduler.d/restored.flags",
+                "-private_image_networks='false'",
+            ),
+            (
+                "/etc/default/aurora-scheduler",
+                "EXTRA_SCHEDULER_ARGS=-public_reads=true",
+            ),
+        ];
+        let saved = |(path, text): (&str, &str)| {
+            let content = hex::encode(text);
+            (path.into(), SavedFile { mode: 0, content })
+        };
+        // A marker file left its flag out.
+        let given = OPEN.iter().filter(|it| it.0 != "protected_mode");
+        let given = given.map(|it| (it.0.into(), it.1.into())).collect();
+        let manifest = Manifest {
+            files: files.map(saved).into(),
+            flags: [(SCHEDULER.into(), given)].into(),
+            ..Manifest::default()
+        };
+        let own = ["-protected_mode=true", "-allow_public_networks=none"].map(String::from);
+        let own = Values::parse(SCHEDULER_FLAGS, &own).unwrap();
+        let (flags, warnings) = scheduler_flags(&manifest, &own);
+        let names = Vec::from_iter(flags.keys());
+        assert_eq!(
+            names,
+            ["close_task_ports", "public_reads", "rotate_task_logs"]
+        );
+        assert_eq!(flags["rotate_task_logs"], "false");
+        let [networks, changes] = warnings.try_into().unwrap();
+        assert!(networks.contains("setting set allow_public_networks all"));
+        assert!(changes.contains("add -protected_mode=false to"));
+        assert!(!is_copied(Path::new(files[0].0)));
+    }
 }
