@@ -1,14 +1,11 @@
 # Builds from a source archive created by `git archive` or `packaging/build srpm`. `packaging/build rpm` defines
 # aurora_programs to package prebuilt binaries.
-%{!?aurora_version: %global aurora_version 0.9.0}
+%{!?aurora_version: %global aurora_version 0.10.0}
 %{!?aurora_release: %global aurora_release 1}
 # packaging/notices.py checks this list against the linked crates.
 %global linked_licenses Apache-2.0 AND 0BSD AND BSD-3-Clause AND BSL-1.0 AND CDLA-Permissive-2.0 AND ISC AND LGPL-2.1-or-later AND MIT AND MPL-2.0 AND Unicode-3.0 AND Zlib
 # Scriptlets share these scripts with the Debian packages.
 %define shared_script() %([ ! -e "%{SOURCE0}" ] || tar -xOf "%{SOURCE0}" "%{name}-%{version}/packaging/bin/%1")
-# In a downgrade, the older programs are installed before the scriptlets of the newer package run.
-%global is_before_0_6 /usr/bin/aurora --version | grep -q " 0[.][0-5][.]"
-%global is_before_0_9 /usr/bin/aurora --version | grep -q " 0[.][0-8][.]"
 # No scriptlet runs if a dependency is missing, so the name in the package manager's error must be the remedy.
 %global tools_remedy aurora-tools(add-its-rpm-file-to-this-command)
 %global debug_package %{nil}
@@ -18,8 +15,6 @@
 %global unit_dir %{lib_dir}/systemd/system
 %global init_dir %{lib_dir}/aurora/init.d
 %global link_init_script %{lib_dir}/aurora/link-init-script
-# After a downgrade to a package with the init script in /etc/init.d, scriptlets and monit still use the newer path.
-%define keep_init_path() [ -e %{init_dir}/%1 ] || { mkdir -p %{init_dir} && ln -sf /etc/init.d/%1 %{init_dir}/%1; }
 %global _binary_payload %{?aurora_payload}%{!?aurora_payload:w9.xzdio}
 
 Name:           aurora
@@ -111,6 +106,12 @@ for package in aurora aurora-tools aurora-scheduler aurora-executor; do
         install -D -m 0644 %{buildroot}/usr/share/doc/aurora-tools/README.md %{buildroot}/usr/share/doc/$package/README.md
 done
 
+%pre
+%{shared_script refuse-old-daemons}
+
+%pre tools
+%{shared_script refuse-old-daemons}
+
 %post tools
 # Apache Mesos installs a binary with this name, which must not be replaced.
 if [ ! -e /usr/bin/mesos-log ] && [ ! -L /usr/bin/mesos-log ]; then
@@ -125,10 +126,9 @@ fi
 :
 
 %pre scheduler
-%{shared_script is-unreadable}
-if [ "$1" -gt 1 ]; then
-%{shared_script migrate-protected-mode}
-fi
+%{shared_script refuse-old-daemons}
+init_script=%{init_dir}/aurora-scheduler
+%{shared_script close-old-defaults}
 if ! getent group aurora >/dev/null 2>&1; then
     groupadd --system aurora >/dev/null 2>&1 || :
 fi
@@ -179,17 +179,6 @@ fi
 :
 
 %preun scheduler
-%{shared_script check-flags-for-downgrade}
-if [ "$1" -ge 1 ] && %{is_before_0_9}; then
-    drop_public_networks
-fi
-if [ "$1" -ge 1 ] && %{is_before_0_6}; then
-    check_flags_for_downgrade aurora-scheduler
-    keep_network_defaults
-    drop_new_scheduler_flags
-    guard_drop_ins scheduler /etc/sysconfig/aurora-scheduler
-fi
-%{shared_script prepare-downgrade}
 if [ "$1" = 0 ]; then
     if [ -d /run/systemd/system ]; then
         systemctl disable --now aurora-scheduler.service >/dev/null 2>&1 || :
@@ -201,12 +190,6 @@ fi
 :
 
 %postun scheduler
-# The package does not own these, because a downgrade to 0.5.0 would then erase them.
-[ "$1" != 0 ] || rm -f /etc/aurora/open-task-ports /etc/aurora/host-networks /etc/aurora/downgraded
-[ "$1" != 0 ] || rm -f /etc/aurora/public-networks /etc/aurora/downgraded-networks
-if [ "$1" -ge 1 ]; then
-    %{keep_init_path aurora-scheduler}
-fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload >/dev/null 2>&1 || :
     if [ "$1" -ge 1 ]; then
@@ -227,6 +210,9 @@ fi
 %triggerun scheduler -- chkconfig
 [ "$2" != 0 ] || %{link_init_script} aurora-scheduler withdraw || :
 
+%pre executor
+%{shared_script refuse-old-daemons}
+
 %post executor
 [ "$1" = 1 ] || %{link_init_script} aurora-agent before
 if ! getent passwd aurora-edge >/dev/null 2>&1; then
@@ -243,12 +229,6 @@ fi
 :
 
 %preun executor
-%{shared_script check-flags-for-downgrade}
-if [ "$1" -ge 1 ] && %{is_before_0_6}; then
-    check_flags_for_downgrade aurora-agent
-    open_task_ports
-    guard_drop_ins agent /etc/sysconfig/thermos-observer
-fi
 # Tasks keep running, so leave behind the script that stops them.
 if [ "$1" = 0 ]; then
     if [ -d /var/lib/aurora/agent/tasks ]; then
@@ -280,9 +260,6 @@ fi
 :
 
 %postun executor
-if [ "$1" -ge 1 ]; then
-    %{keep_init_path aurora-agent}
-fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload >/dev/null 2>&1 || :
     if [ "$1" -ge 1 ]; then
@@ -357,9 +334,6 @@ fi
 %dir /etc/aurora/scheduler.d
 %config(noreplace) /etc/sysconfig/aurora-scheduler
 %config(noreplace) /etc/logrotate.d/aurora-scheduler
-%ghost %attr(0644, root, root) /etc/aurora/public-reads
-%ghost %attr(0644, root, root) /etc/aurora/unprotected
-%ghost %attr(0644, root, root) /etc/aurora/unrotated-task-logs
 /usr/bin/aurora-scheduler-startup
 %dir %{init_dir}
 %{init_dir}/aurora-scheduler
@@ -406,6 +380,29 @@ fi
 %dir /var/log/thermos
 
 %changelog
+* Sat Jan 09 2027 The Aurora developers <aurora@aurora.invalid> - 0.10.0-1
+- Feature level 10. Read upgrade.md in the manual first.
+- This release runs beside 0.9.0, and can be downgraded to it until the level
+  rises. Older schedulers and agents are rejected, and the packages refuse an
+  upgrade while one runs. Install 0.9.0 first, or stop the daemons on every
+  host, upgrade all hosts, and start the daemons. Older logs, backups and data
+  still open. A log below level 9 rises to 9 at once.
+- An upgraded installation is as closed as a new one. The upgrade deletes the
+  marker files in /etc/aurora, and the copies of their values that joins and
+  restores made. It prints what it has closed, and the command that opens each
+  again. Your own flags and settings stay.
+- The marker unrotated-task-logs becomes scheduler.d/00-upgrade.flags. To rotate
+  task logs, delete that file.
+- A restore brings back no marker file, and no open value that an operator did
+  not write. To open one again, follow the advice that it prints.
+- A job with command or image gets the defaults of edition 3, with or without
+  that line, and edition = 2 means the same. Deployed jobs change at their next
+  deploy: read its plan, and the table in upgrade.md.
+- Such a job is rejected with edition = 1: delete that line. If it is deployed
+  without isolation, its plan is rejected until the file states isolate=True or
+  isolate=False.
+- At level 10, clients before 0.9.0 cannot deploy such a job. Upgrade them.
+
 * Mon Jan 04 2027 The Aurora developers <aurora@aurora.invalid> - 0.9.0-1
 - Feature level 9. Read upgrade.md in the manual first: it lists the changes
   that an existing job file or script can notice.
