@@ -3,9 +3,8 @@
 import contextlib
 import http.client
 
+import upgrade
 from hosts import ALL_NAMES, documented, shell, wait_for
-from upgrade import add_old_packages
-from upgrade_data import OLD_PACKAGES
 
 V4, V6 = "198.51.100.", "2001:db8:1::"
 STRANGERS = f"{V4}254", f"{V6}254"
@@ -54,7 +53,7 @@ def boot(cluster, name, release):
     host = cluster.network.add_host(name, is_member=False)
     names = "".join(f"{V4}{number} {it}\n" for number, it in enumerate(ALL_NAMES, 1))
     host.write("/etc/hosts", "127.0.0.1 localhost\n" + names)
-    add_old_packages(host, OLD_PACKAGES)
+    upgrade.add_packages(host, "0.9.0")
     host.boot()
     for source in (*STRANGERS, *NEIGHBORS[1:]):
         suffix = "/64 nodad" if ":" in source else "/24"
@@ -64,10 +63,6 @@ def boot(cluster, name, release):
         host.set_flags(daemon, "ipv6", "-ip=::\n")
     host.run(f"apt install /srv/packages/{release}/*.deb")
     return host
-
-
-def has_note(host):
-    return "[public_web_ui]" in host.attempt("aurora doctor").stdout
 
 
 def new_installation_serves_only_health_checks_to_the_internet(cluster):
@@ -80,7 +75,6 @@ def new_installation_serves_only_health_checks_to_the_internet(cluster):
     check(is_closed_to, STRANGERS, one)
     check(is_open_to, NEIGHBORS, one)
     wait_for("its own access", lambda: status_between(one, one, 8081) == status_between(one, one, 1338) == "200 200")
-    assert not has_note(one)
 
 
 def only_a_trusted_proxy_speaks_for_its_visitor(cluster):
@@ -132,43 +126,24 @@ def removed_host_is_a_stranger(cluster):
     wait_for("the removal", lambda: cluster.one.run("aurora host remove three") is not None)
     for port in PAGES:
         wait_for("the denial", lambda port=port: status_between(cluster.three, cluster.one, port) == "403 403")
-    for host in (cluster.three, cluster.two):
+    for host in (cluster.three, cluster.two, cluster.one):
         host.crash()
 
 
-def new_installation_is_closed_again_after_a_downgrade_and_an_upgrade(cluster):
-    for release in ("old", "current"):
-        cluster.one.run(f"apt install --allow-downgrades /srv/packages/{release}/*.deb")
-    check(is_closed_to, STRANGERS, cluster.one)
-    cluster.one.crash()
-
-
-def upgraded_installation_stays_open_with_a_note(cluster):
-    four = cluster.four = boot(cluster, "four", "old")
-    four.run(INITIALIZE)
+def new_host_cannot_copy_the_marker_of_an_old_leader(cluster):
+    four = cluster.four = boot(cluster, "four", "0.9.0")
+    four.run(f"touch /etc/aurora/public-networks; {INITIALIZE}")
     check(is_open_to, STRANGERS, four)
-    four.run("apt install /srv/packages/current/*.deb")
-    wait_for("the note", lambda: has_note(four))
-    check(is_open_to, STRANGERS, four)
-    wait_for("doctor to pass", lambda: four.run("aurora doctor"))
+    cluster.newcomer = boot(cluster, "laptop", "current")
+    assert "version mismatch" in cluster.newcomer.attempt(four.run("aurora host invite --scheduler")).stderr
 
 
-def new_host_follows_the_upgraded_cluster(cluster):
-    host = cluster.newcomer = boot(cluster, "laptop", "current")
-    host.run(cluster.four.run("aurora host invite --scheduler"))
-    check(is_open_to, STRANGERS, host)
-    assert "flags_differ" not in host.attempt("aurora doctor").stdout
-
-
-def advice_of_the_note_closes_both_hosts(cluster):
-    command = "sudo aurora setting set allow_public_networks none"
-    assert command in cluster.newcomer.attempt("aurora doctor").stdout
-    cluster.newcomer.run(command)
-    for host in (cluster.four, cluster.newcomer):
+def upgrade_closes_both_hosts_and_its_command_opens_them(cluster):
+    hosts = four, newcomer = cluster.four, cluster.newcomer
+    [command] = upgrade.opening_commands(upgrade.install(four, "current"))
+    newcomer.run(wait_for("an invitation", lambda: four.run("aurora host invite --scheduler")))
+    for host in hosts:
         check(is_closed_to, STRANGERS, host)
-    assert not has_note(cluster.four)
-
-
-def joined_host_starts_after_a_downgrade(cluster):
-    cluster.newcomer.run("apt install --allow-downgrades /srv/packages/old/*.deb")
-    check(lambda source, host, port: get(source, host, port, "/metrics")[0] == 200, STRANGERS, cluster.newcomer, [8081])
+    four.run(command)
+    for host in hosts:
+        check(is_open_to, STRANGERS, host)

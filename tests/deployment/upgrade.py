@@ -1,98 +1,82 @@
-"""Steps on a server that was installed from the packages of release 0.1.0."""
+"""The packages of earlier releases, and what the upgrade scenarios share."""
 
 import json
+import re
 import shutil
 
-from hosts import RELEASES, documented, wait_for
+from hosts import PROJECT, RELEASES, documented
+from operations import DAEMONS
 
-OLD_PACKAGES = sorted(RELEASES.glob("8173d58/*.deb"))
-
-JOBS = """
-def job(name, cmdline, **more):
-  task = Task(processes=[Process(name=name, cmdline=cmdline)], resources=Resources(cpu=0.1, ram=128*MB, disk=16*MB))
-  return Job(cluster='local', role='shop', environment='prod', name=name, task=task, **more)
-
-jobs = [job(name, 'exec gunicorn -b :{{thermos.ports[http]}} wsgiref.simple_server:demo_app', service=True)
-        for name in ('old', 'new')]
-jobs += [job('migrate', 'exec psql -h /nonexistent')]
-"""
+COMMITS = {"0.1.0": "8173d58", "0.6.0": "7180edc", "0.7.0": "90b6073", "0.8.0": "1571d8e", "0.9.0": "c00c051"}
+LEVEL = int(re.search(r"FEATURE_LEVEL: u32 = (\d+)", (PROJECT / "src/shared/base/version.rs").read_text())[1])
+LEVEL_MIN = 9
+PAGE = "packaging/manual/upgrade.md"
+INITIALIZE = "aurora-log initialize --path=/var/lib/aurora/scheduler/db; systemctl restart aurora-scheduler"
 
 
-def create(host, name):
-    host.run(f"aurora job create local/shop/prod/{name} /opt/jobs.aurora", "shop")
+def packages(release):
+    return sorted(RELEASES.glob(f"{COMMITS[release]}/*.deb"))
+
+
+def add_packages(host, *releases):
+    for release in releases:
+        host.path(f"/srv/packages/{release}").mkdir()
+        for package in packages(release):
+            shutil.copy(package, host.path(f"/srv/packages/{release}"))
+
+
+def install(host, release):
+    """Installs the packages in /srv/packages/RELEASE. Returns apt's output."""
+    return host.run(f"apt install --allow-downgrades /srv/packages/{release}/*.deb 2>&1")
 
 
 def level(host):
     return json.loads(host.run("aurora-log status --peer=localhost:8083 --json"))["feature_level"]
 
 
-def add_old_packages(host, packages):
-    host.path("/srv/packages/old").mkdir()
-    for package in packages:
-        shutil.copy(package, host.path("/srv/packages/old"))
+def opening_commands(output):
+    """The command that follows each thing that an upgrade has closed."""
+    return re.findall(r"^Closed: .*\s+(.*\S)", output, re.M)
 
 
-def install(cluster, release):
-    """Replaces the packages of the only host with those in /srv/packages/RELEASE."""
+def check_closed(output, *flags):
+    commands = opening_commands(output)
+    assert len(commands) == len(flags) and all(map(str.__contains__, commands, flags)), output
+
+
+def check_no_markers(host):
+    files = {it.name for it in host.path("/etc/aurora").iterdir() if it.is_file()}
+    assert files == {"clusters.json"}, files
+
+
+def move_on(cluster, release):
+    """Upgrades the only host from one earlier release to another."""
     [host] = cluster.hosts
-    before = host.run("aurora-scheduler --version")
-    host.run(f"apt install --allow-downgrades /srv/packages/{release}/*.deb")
+    install(host, release)
     cluster.wait_for_members()
-    assert host.run("aurora-scheduler --version") != before
+    host.run("aurora-log raise-level")
 
 
-def serving(cluster, name):
-    """Waits until the job responds. Returns its task IDs."""
+def upgrade_directly(cluster):
+    """Upgrades the only host from a release before 0.9.0, as the manual describes. Returns apt's output."""
     [host] = cluster.hosts
-    tasks = wait_for(name, lambda: cluster.tasks(name, "RUNNING"))
-    for task in tasks.values():
-        port = task["assignedTask"]["assignedPorts"]["http"]
-        wait_for("gunicorn", lambda port=port: "Hello world" in host.run(f"curl -sS localhost:{port}"))
-    return set(tasks)
-
-
-def replace_packages(cluster, release, *jobs):
-    """Installs other packages, and checks that the jobs keep their tasks and processes."""
-    [host] = cluster.hosts
-
-    def state():
-        return [serving(cluster, job) for job in jobs], host.run("pgrep gunicorn")
-
-    before = state()
-    install(cluster, release)
-    assert state() == before
-
-
-def install_old_release(cluster):
-    host = cluster.network.add_host("one")
-    add_old_packages(host, OLD_PACKAGES)
-    host.write("/opt/jobs.aurora", JOBS)
-    host.boot()
-    host.run("useradd --create-home shop; apt install /srv/packages/old/*.deb")
-    host.run("aurora-log initialize --path=/var/lib/aurora/scheduler/db; systemctl restart aurora-scheduler")
+    host.run(documented(PAGE, "systemctl stop"))
+    output = install(host, "current")
+    assert "stays stopped" in output and not host.main_pid(DAEMONS[0]), output
+    host.run(documented(PAGE, "systemctl start"))
     cluster.wait_for_members()
-    create(host, "old")
+    cluster.leader()
+    assert level(host) == LEVEL_MIN
+    check_no_markers(host)
+    return output
 
 
-def upgrade_is_rolled_back(cluster):
-    [host] = cluster.hosts
-    replace_packages(cluster, "current", "old")
-    create(host, "new")
-    assert level(host) == 1
-    replace_packages(cluster, "old", "old", "new")
-    assert host.run("aurora-scheduler --version").endswith("0.1.0")
+def raise_level(cluster):
+    cluster.follower().run(documented(PAGE, "raise-level"))
+    assert level(cluster.leader()) == LEVEL > LEVEL_MIN
 
 
-def level_is_raised_after_the_upgrade(cluster):
-    [host] = cluster.hosts
-    replace_packages(cluster, "current", "old", "new")
-    host.run(documented("packaging/manual/upgrade.md", "raise-level"))
-    assert level(host) > 1
-    assert host.run("aurora task exec local/shop/prod/old/0 -- id -un", "shop") == "shop"
-    create(host, "migrate")
-    wait_for("the failure", lambda: cluster.tasks("migrate", "FAILED"))
-    host.run("systemctl restart aurora-scheduler")
-    [task] = cluster.tasks("migrate", "FAILED").values()
-    created, failed = task["taskEvents"][0], task["taskEvents"][-1]
-    assert (created["cause"], created["actor"]) == ("CREATE_JOB", "shop"), created
-    assert (failed["cause"], failed["exitStatus"]) == ("AGENT_REPORT", 2), failed
+def check_fields_remain(old, new):
+    """Compares the JSON output of two releases."""
+    old_fields, new_fields = (set(re.findall(r'"(\w+)":', it)) for it in (old, new))
+    assert old_fields and old_fields <= new_fields, (old, new)

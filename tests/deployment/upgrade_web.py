@@ -1,18 +1,19 @@
-"""Steps that upgrade a host from release 0.7.0 while it serves a domain, and restore that release's restic backups."""
+"""Steps that upgrade a host on which release 0.7.0 has set up a domain, and restore that release's restic backups.
+
+The same host then gets release 0.8.0 and the album of upgrade_data.py.
+"""
 
 import json
 import shutil
 
 import domains
 import recovery
-from hosts import PROJECT, RELEASES, documented, shell, wait_for
+import upgrade
+from hosts import PROJECT, shell, wait_for
 from setup import CERTIFY
-from upgrade import add_old_packages, install, level
-from upgrade_application import OLD_CLIENT, app, check_fields_remain
-from upgrade_cluster import LEVEL
+from upgrade_application import app
 
-OLD_PACKAGES = sorted(RELEASES.glob("90b6073/*.deb"))
-OLD_LEVEL = 7
+RELEASES = "0.7.0", "0.8.0"
 BACKUPS = "/srv/backups"
 ENTRY = f"{recovery.DATA}/shop/prod/journal/0/entries/latest"
 STOPPED_PORT = 8001
@@ -47,15 +48,11 @@ def settings(cluster):
     return {it["name"]: (it["value"], it["readable"], it["updated"], it["differs_on"]) for it in listed}
 
 
-def check_unchanged(cluster, *clients):
-    """Everything is as 0.7.0 left it, and these clients plan no change."""
+def check_unchanged(cluster):
+    """Everything is as 0.7.0 left it."""
     [host] = cluster.hosts
-    for client in clients:
-        plan = json.loads(app(cluster, f"{client} deploy --dry-run --json"))
-        actions = {it["job"].split("/")[-1]: it["action"] for it in plan["jobs"]}
-        assert actions == dict.fromkeys(["journal", "journal-backup-entries", "digest"], "unchanged"), plan
-        [edge] = json.loads(host.run(f"{client} edge enable --json"))["jobs"]
-        assert edge["action"] == "unchanged", edge
+    [edge] = json.loads(host.run("aurora edge enable --json"))["jobs"]
+    assert edge["action"] == "unchanged", edge
     assert served(cluster) == cluster.served
     assert settings(cluster) == cluster.settings
     assert tasks(cluster) == cluster.running
@@ -70,26 +67,40 @@ def check_port_is_held(host):
     assert "already in use" in host.attempt(listen, "shop").stderr
 
 
-def check_stopped_job_starts(host):
-    host.run("aurora start preview", "shop")
-    wait_for("its port", lambda: host.run(f"curl -fsS localhost:{STOPPED_PORT}"))
-    host.run("aurora stop preview", "shop")
+def restore_on_an_empty_host(cluster, release):
+    """Restores the backups as that release left them, and checks the site."""
+    [host] = cluster.hosts
+    host.run("apt purge 'aurora*'; rm -rf /etc/aurora /var/lib/aurora/*; test -z \"$(pgrep -x caddy)\"")
+    host.run(f"rm -r {BACKUPS}; mv {BACKUPS}.{release} {BACKUPS}")
+    upgrade.check_closed(upgrade.install(host, "current"))
+    # The restore waits this long for the tasks of the lost agent.
+    host.set_flags("scheduler", "grace", "-unreachable_agent_grace=3secs\n")
+    output = host.run(recovery.with_password(f"aurora backup restore --from {BACKUPS}/cluster --yes 2>&1"))
+    assert "-public_reads=true is not restored" in output and "set allow_public_networks all" in output, output
+    upgrade.check_no_markers(host)
+    assert cluster.request(host, "/state")[0] == 403
+    assert "-rotate_task_logs=false" in host.run("aurora host config")
+    restored = wait_for("the site", lambda: served(cluster))
+    # Backups do not have the results of builds.
+    assert {it for it in restored if restored[it] != cluster.served[it]} == {"libraries", "assets"}, restored
+    cluster.served, cluster.running = restored, tasks(cluster)
+    check_unchanged(cluster)
 
 
 def old_release_serves_the_site(cluster):
     host = cluster.network.add_host("one")
     host.add_disk("/var/lib/aurora")
-    add_old_packages(host, OLD_PACKAGES)
+    upgrade.add_packages(host, *RELEASES)
     shutil.copy(shutil.which("restic"), host.path("/usr/bin"))
     shutil.copy(PROJECT / "tests/deployment/jobs/journal.aurora", host.path("/srv"))
     host.write("/srv/preview.aurora", STOPPED_JOB)
     host.write("/etc/systemd/system/aurora-scheduler.service.d/backups.conf", f"[Service]\nReadWritePaths={BACKUPS}\n")
     host.path(BACKUPS).mkdir()
     host.boot()
-    host.run("apt install /srv/packages/old/*.deb; useradd --create-home shop")
-    host.run(f"install -D /usr/bin/aurora {OLD_CLIENT}")
+    upgrade.install(host, "0.7.0")
+    host.run("useradd --create-home shop; touch /etc/aurora/public-reads /etc/aurora/unrotated-task-logs")
     host.run(f"install -d -o shop {BACKUPS}/data; install -d -o aurora {BACKUPS}/cluster")
-    host.run("aurora-log initialize --path=/var/lib/aurora/scheduler/db; systemctl restart aurora-scheduler")
+    host.run(upgrade.INITIALIZE)
     cluster.wait_for_members()
 
     # Pebble cannot validate this name, so only the secret setting has a certificate for it.
@@ -113,35 +124,31 @@ def old_release_backs_up_the_data_and_the_cluster(cluster):
     [host] = cluster.hosts
     recovery.back_up(cluster, "journal-backup-entries")
     host.run(recovery.with_password(f"aurora backup setup {BACKUPS}/cluster"))
-    # The new release will add its own backups.
-    host.run(f"cp -a {BACKUPS} {BACKUPS}.old")
-    cluster.documents = [host.run(it) for it in RESTIC_COMMANDS]
+    # Later releases will add their own backups.
+    host.run(f"cp -a {BACKUPS} {BACKUPS}.0.7.0")
+    cluster.documents = {it: host.run(it) for it in RESTIC_COMMANDS}
 
 
-def upgrade_changes_nothing(cluster):
+def upgrade_changes_no_task(cluster):
+    upgrade.check_closed(upgrade.upgrade_directly(cluster), "public_reads", "allow_public_networks")
+    check_unchanged(cluster)
+    check_port_is_held(cluster.hosts[0])
+
+
+def raised_level_changes_no_task(cluster):
     [host] = cluster.hosts
-    install(cluster, "current")
-    assert level(host) == OLD_LEVEL
-    check_unchanged(cluster, "aurora", OLD_CLIENT)
-    check_port_is_held(host)
-
-
-def old_release_takes_over_again(cluster):
-    install(cluster, "old")
-    check_unchanged(cluster, "aurora")
-    check_stopped_job_starts(cluster.hosts[0])
-
-
-def raised_level_changes_nothing(cluster):
-    [host] = cluster.hosts
-    install(cluster, "current")
-    host.run(documented("packaging/manual/upgrade.md", "raise-level"))
-    assert level(host) == LEVEL > OLD_LEVEL
-    check_unchanged(cluster, "aurora", OLD_CLIENT)
-    check_port_is_held(host)
+    upgrade.raise_level(cluster)
+    check_unchanged(cluster)
     host.run("aurora backup now")
-    for command, old in zip(RESTIC_COMMANDS, cluster.documents, strict=True):
-        check_fields_remain(old, host.run(command))
+    for command, old in cluster.documents.items():
+        upgrade.check_fields_remain(old, host.run(command))
+
+
+def stopped_job_starts(cluster):
+    [host] = cluster.hosts
+    host.run("aurora start preview", "shop")
+    wait_for("its port", lambda: host.run(f"curl -fsS localhost:{STOPPED_PORT}"))
+    host.run("aurora stop preview", "shop")
 
 
 def old_data_backup_is_restored_and_the_old_build_reused(cluster):
@@ -150,21 +157,13 @@ def old_data_backup_is_restored_and_the_old_build_reused(cluster):
     app(cluster, "aurora data restore journal --yes")
     # This is a new task.
     assert wait_for("the site", lambda: served(cluster)) == cluster.served
+
+
+def deploy_moves_the_site_with_its_data(cluster):
     app(cluster, "echo second > site/page; aurora deploy")
     edited = wait_for("the edit", lambda: (it := served(cluster))["page"] == "second" and it)
-    assert {it for it in edited if edited[it] != cluster.served[it]} == {"page", "assets"}, edited
+    assert {it for it in edited if edited[it] != cluster.served[it]} - {"libraries"} == {"page", "assets"}, edited
 
 
-def old_cluster_backup_is_restored_on_an_empty_host(cluster):
-    [host] = cluster.hosts
-    host.run("apt purge 'aurora*'; rm -rf /etc/aurora /var/lib/aurora/*; test -z \"$(pgrep -x caddy)\"")
-    host.run(f"rm -r {BACKUPS}; mv {BACKUPS}.old {BACKUPS}; apt install /srv/packages/current/*.deb")
-    # The restore waits this long for the tasks of the lost agent.
-    host.set_flags("scheduler", "grace", "-unreachable_agent_grace=3secs\n")
-    host.run(recovery.with_password(f"aurora backup restore --from {BACKUPS}/cluster --yes"))
-    restored = wait_for("the site", lambda: served(cluster))
-    # Backups do not have the results of builds.
-    assert {it for it in restored if restored[it] != cluster.served[it]} == {"libraries", "assets"}, restored
-    cluster.served, cluster.running = restored, tasks(cluster)
-    app(cluster, "echo first > site/page")
-    check_unchanged(cluster, "aurora")
+def oldest_cluster_backup_is_restored_on_an_empty_host(cluster):
+    restore_on_an_empty_host(cluster, "0.7.0")

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Upgrades and downgrades between these RPMs and those of 0.5.0, which had their init scripts in /etc/init.d, with and
-# without chkconfig. Run it as root:
+# Upgrades from the RPMs of 0.5.0, which had their init scripts in /etc/init.d, with and without chkconfig. Run it as
+# root:
 #
 #     tests/packages/init_directory.sh BASE.tar PROGRAMS PACKAGES
 #
@@ -70,24 +70,22 @@ at() { chroot "$root" /usr/bin/env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@" >>
 pid_of() { cat "$root/run/$1.pid" 2>/dev/null; }
 # rpm succeeds even if a scriptlet fails.
 with_rpm() {
-    for service in $services; do pid_of "$service" > "$work/$service.before"; done
     rpm --root "$root" --nodeps "$@" > "$output" 2>&1
     status=$?
     cat "$output" >> "$log"
     [ $status = 0 ] && ! grep -i 'scriptlet failed' "$output"
 }
 upgrade() { with_rpm -U "$packages"/*-"$first"-1.*.rpm; }
-install_old() { with_rpm -U --oldpackage "$work"/old/*.rpm; }
+install_old() { with_rpm -i "$work"/old/*.rpm; }
+remove() { with_rpm -e aurora aurora-tools aurora-scheduler aurora-executor; }
 install_chkconfig() { with_rpm -i "$work"/chkconfig/RPMS/noarch/*.rpm; }
 not() { ! "$@"; }
 # has_scripts DIRECTORY: the scripts there report that the daemons are running.
 has_scripts() {
     for service in $services; do at "$1/$service" status || return 1; done
 }
-restarted() {
-    for service in $services; do
-        pid=$(pid_of "$service") && kill -0 "$pid" && [ "$pid" != "$(cat "$work/$service.before")" ] || return 1
-    done
+start() {
+    for service in $services; do at "$1/$service" start || return 1; done
 }
 reports_new_path() { grep -q '/etc/init.d/aurora-agent is now /usr/lib/aurora/init.d/aurora-agent' "$output"; }
 # has_programs DIRECTORY: the programs of the monit recipes there exist.
@@ -101,7 +99,7 @@ has_no_links() { [ -z "$(find "$root/etc" -path '*/init.d/aurora-*')" ]; }
 
 must "rpm: install 0.5.0" install_old
 check "rpm: 0.5.0 blocks chkconfig" not install_chkconfig
-for service in $services; do at "/etc/init.d/$service" start || die "rpm: start $service of 0.5.0"; done
+must "rpm: start 0.5.0" start /etc/init.d
 mkdir "$root/etc/monit.d"
 cp "$root"/usr/share/aurora/monit/aurora-agent "$root"/usr/share/aurora/monit/aurora-scheduler "$root/etc/monit.d"
 # A long cycle, so that monit acts only when the test wakes it.
@@ -110,11 +108,21 @@ chmod 0600 "$root/etc/monitrc"
 at monit || die "rpm: start monit"
 until_ok 30 test -s "$root/run/monit.pid" || die "rpm: the PID of monit"
 
+check "rpm: an upgrade is refused while the daemons of 0.5.0 run" not upgrade
+stop=$(sed -n '/^    sudo .* stop$/{s/sudo //g; p; q;}' "$output")
+is_intact() {
+    [ "$(rpm --root "$root" -qa --qf '%{VERSION} ')" = "0.0.5 0.0.5 0.0.5 0.0.5 " ] && has_scripts /etc/init.d &&
+        with_rpm -V aurora-tools aurora-scheduler aurora-executor --nouser --nogroup --nomode
+}
+check "rpm: they keep running, and their packages are intact" is_intact
+must "rpm: the printed command stops them" at sh -ec "$stop"
 must "rpm: upgrade from 0.5.0" upgrade
+reports_closed() { [ "$(grep -c '^Closed: ' "$output")" = 3 ]; }
+check "rpm: the upgrade reports what it has closed" reports_closed
 check "rpm: the directory /etc/init.d is gone" test ! -e "$root/etc/init.d"
 check "rpm: no script requires chkconfig for systemctl enable" has_no_links
 check "rpm: the upgrade reports the new path" reports_new_path
-check "rpm: the upgrade restarts both daemons" restarted
+must "rpm: both daemons start" start /usr/lib/aurora/init.d
 check "rpm: the packaged monit recipes work" has_programs /usr/share/aurora/monit
 check "rpm: copies of the old recipes work" has_programs /etc/monit.d
 crashed=$(pid_of aurora-agent)
@@ -131,13 +139,10 @@ signal_monit KILL
 
 must "rpm: chkconfig can be installed" install_chkconfig
 check "rpm: chkconfig brings back the old path" has_scripts /etc/init.d
-must "rpm: downgrade with chkconfig" install_old
-check "rpm: the downgrade restarts both daemons" restarted
-check "rpm: the downgrade keeps the scripts of 0.5.0" has_scripts /etc/init.d
-check "rpm: the updated recipes work after the downgrade" has_programs /etc/monit.d
+must "rpm: remove with chkconfig" remove
+must "rpm: install 0.5.0 with chkconfig" install_old
 must "rpm: upgrade with chkconfig" upgrade
-check "rpm: the upgrade with chkconfig restarts both daemons" restarted
-check "rpm: the old path works with chkconfig" has_scripts /etc/init.d
+check "rpm: the old path works with chkconfig" start /etc/init.d
 check "rpm: the upgrade with chkconfig prints no note" not reports_new_path
 check "rpm: the files of all packages are intact" with_rpm -V chkconfig aurora-scheduler aurora-executor --nouser \
     --nogroup --nomode
@@ -147,18 +152,15 @@ check "rpm: its removal reports the new path" reports_new_path
 
 # --- /etc/init.d has the script of other software, and systemd is running
 
+must "rpm: remove without chkconfig" remove
 mkdir -p "$root/run/systemd/system"
 printf '#!/bin/sh\necho "$*" >> /run/systemctl.log\n' > "$root/usr/bin/systemctl"
 chmod 0755 "$root/usr/bin/systemctl"
-must "rpm: downgrade without chkconfig" install_old
-check "rpm: the updated recipes work after that downgrade" has_programs /etc/monit.d
+must "rpm: install 0.5.0 without chkconfig" install_old
 : > "$root/etc/init.d/other"
-: > "$root/run/systemctl.log"
 must "rpm: upgrade beside another init script" upgrade
-restarted_once() { [ "$(grep -c 'try-restart aurora-' "$root/run/systemctl.log")" = 2 ]; }
-check "rpm: systemd restarts each daemon once" restarted_once
 check "rpm: the old path works beside another init script" has_scripts /etc/init.d
-must "rpm: remove beside another init script" with_rpm -e aurora aurora-tools aurora-scheduler aurora-executor
+must "rpm: remove beside another init script" remove
 check "rpm: only the other script remains" test "$(ls "$root/etc/init.d")" = other
 
 [ "${failed:-0}" = 0 ] || { say "the end of $log:"; tail -n 40 "$log"; exit 1; }

@@ -382,77 +382,73 @@ check "$family: both daemons are new again" restarted
 must "$family: RUNNING after the downgrade" until_ok 60 is_running
 check "$family: it is the same task after the downgrade" same_task
 
-# --- protected mode across upgrades
+# --- the marker files of 0.9.0
 
-marker=$root/var/lib/aurora/scheduler/protected
-exception=$root/etc/aurora/unprotected
-is_open() { curl -s --max-time 15 -d '{}' http://127.0.0.1:8081/apibeta/snapshot | grep -q '"responseCode":"OK"'; }
-# Changes the version as if the installed package were an older one, which relied on the marker and never wrote it
-# during an upgrade. rpm runs the old package's scripts last, so they do not interfere.
-from_older_package() {
-    rm -f "$root/usr/share/aurora/protected-by-default" "$root/var/lib/dpkg/info/aurora-scheduler.prerm"
-    to_version "$1"
+# Makes the installed package look like that of 0.9.0.
+as_previous_release() { sed -i '/no marker files/d' "$root/usr/share/aurora/private-by-default"; }
+# changes_version VERSION COUNT: that many things are reported as closed. Their commands are in $root.commands.
+changes_version() {
+    earlier=$(wc -l < "$log")
+    to_version "$1" || return 1
+    sed "1,${earlier}d" "$log" | tr -d '\r' | sed -n '/^Closed: /{n; s/sudo //g; p;}' > "$root.commands"
+    [ "$(wc -l < "$root.commands")" = "$2" ]
 }
-check "$family: a downgrade leaves the marker that older packages need" test -e "$marker"
-must "$family: upgrade of an older protected installation" from_older_package "$second"
-check "$family: it stays protected" until_ok 30 by_port
-rm "$marker"
-must "$family: version change after the data directory lost the marker" to_version "$first"
-check "$family: it stays protected without the marker" until_ok 30 by_port
-rm "$marker"
-must "$family: upgrade of an older open installation" from_older_package "$second"
-check "$family: it stays open" until_ok 30 is_open
-check "$family: the exception is a file in /etc" rm "$exception"
-must "$family: version change after the exception was deleted" to_version "$first"
-check "$family: it is protected again" until_ok 30 by_port
+has_flag() { at aurora host config --all | grep -q -e "$1"; }
+has_no_markers() { [ "$(at find /etc/aurora -maxdepth 1 -type f)" = /etc/aurora/clusters.json ]; }
+is_open() { curl -s --max-time 15 -d '{}' http://127.0.0.1:8081/apibeta/snapshot | grep -q '"responseCode":"OK"'; }
+has_settings() { [ "$(at aurora setting list | grep -Ec 'networks +(all|false)|close_task_ports +false')" = "$1" ]; }
+restored=/etc/aurora/scheduler.d/restored.flags
 
-# --- the read policy and task log rotation across upgrades
+as_previous_release
+at sh -c 'cd /etc/aurora && touch unprotected public-reads public-networks open-task-ports unrotated-task-logs'
+echo "-private_image_networks='false'" | quietly at tee $restored
+must "$family: an upgrade reports five things as closed" changes_version "$second" 5
+check "$family: it deletes the markers" has_no_markers
+check "$family: and their copies" at test ! -s $restored
+check "$family: changes are protected" until_ok 30 by_port
+check "$family: reads are restricted" until_ok 30 answers /state 403
+for flag in allow_public_networks=none close_task_ports=true private_image_networks=true rotate_task_logs=false; do
+    check "$family: the scheduler has -$flag" has_flag "-$flag"
+done
+must "$family: the printed commands succeed" quietly at sh -ec "$(cat "$root.commands")"
+check "$family: they open changes" until_ok 30 is_open
+check "$family: and reads" until_ok 30 answers /state 200
+check "$family: and the networks" has_settings 3
+echo "-close_task_ports='false'" | quietly at tee $restored
+must "$family: the next version closes nothing" changes_version "$first" 0
+check "$family: changes stay open" until_ok 30 is_open
+check "$family: a restored flag stays" at test -s $restored
 
-rotates_task_logs() { at /usr/lib/aurora/package-flags | grep -qx -e -rotate_task_logs=true; }
-keeps_task_logs() { ! rotates_task_logs; }
-check "$family: anonymous reads are restricted after upgrades of a new installation" until_ok 30 answers /state 403
-check "$family: task logs are rotated after upgrades of a new installation" rotates_task_logs
-network_flags() { [ "$(at /usr/lib/aurora/package-flags | grep -c -e close_task_ports -e private_image_net)" = "$1" ]; }
-check "$family: the network is private after upgrades of a new installation" network_flags 2
-excludes_public() { at /usr/lib/aurora/package-flags | grep -qx -e -allow_public_networks=none; }
-admits_public() { ! excludes_public; }
-check "$family: public addresses are excluded after upgrades of a new installation" excludes_public
-rm "$root/usr/share/aurora/private-by-default"
-must "$family: upgrade of an installation with public reads" to_version "$second"
-check "$family: its reads stay public" until_ok 30 answers /state 200
-check "$family: that exception is a file in /etc" rm "$root/etc/aurora/public-reads"
-check "$family: its task logs stay unrotated" keeps_task_logs
-check "$family: that exception is a file in /etc too" rm "$root/etc/aurora/unrotated-task-logs"
-check "$family: its task ports and images keep the host's network" network_flags 0
-check "$family: those are files in /etc" rm "$root/etc/aurora/open-task-ports" "$root/etc/aurora/host-networks"
-check "$family: it still admits public addresses" admits_public
-check "$family: that is a file in /etc as well" rm "$root/etc/aurora/public-networks"
-must "$family: version change after that exception was deleted" to_version "$first"
-check "$family: reads are restricted again" until_ok 30 answers /state 403
+# The remaining cases need only the script.
+close_old_defaults() { at sh -ec "init_script=none; $(cat packaging/bin/close-old-defaults)" 2> "$root.answer"; }
+reports() {
+    close_old_defaults && [ "$(grep -o 'echo -[a-z_]*\|set [a-z_]*' "$root.answer" | sed 's/.*[ -]//' | xargs)" = "$*" ]
+}
+as_previous_release
+at sh -c 'cd /etc/aurora && touch unprotected public-reads public-networks open-task-ports host-networks'
+check "$family: markers that flags and settings override are not reported" reports
+for name in allow_public_networks close_task_ports private_image_networks; do
+    quietly at aurora setting unset $name
+done
+at sh -c 'cd /etc/aurora/scheduler.d && rm local.flags restored.flags 00-upgrade.flags'
+check "$family: an installation of 0.9.0 without markers gets no report" reports
+check "$family: and keeps rotating its task logs" has_flag -rotate_task_logs=true
+sed -i 's/allow_public_networks//' "$root/usr/share/aurora/private-by-default"
+check "$family: an installation of 0.8.0 was open without a marker" reports allow_public_networks
+at sh -c 'mkdir /etc/aurora/joined && echo -allow_public_networks=none > /etc/aurora/joined/scheduler.flags'
+check "$family: unless a join has closed it" reports
+at rm -r /etc/aurora/joined /usr/share/aurora/private-by-default /usr/share/aurora/protected-by-default
+check "$family: an installation of 0.1.0 was open in every way" \
+    reports protected_mode public_reads allow_public_networks close_task_ports private_image_networks
+check "$family: and keeps its task logs" at rm /etc/aurora/scheduler.d/00-upgrade.flags
+cp packaging/private-by-default packaging/protected-by-default "$root/usr/share/aurora"
 
-# --- an unreadable configuration, which older releases skipped
+# --- an unreadable configuration
 
-shell_file=/etc/sysconfig/aurora-scheduler
-[ "$family" != deb ] || shell_file=/etc/default/aurora-scheduler
 startup() { at runuser -u aurora -- env AURORA_PRINT_FLAGS=1 aurora-scheduler-startup 2>&1 > /dev/null; }
-at chmod 0600 $shell_file
+at chmod 0600 "$configuration"
 check "$family: an unreadable configuration prevents the start" gives 1 quietly startup
-at chmod 0644 $shell_file
-# The RPM's file has the required flags, so no release runs without it.
-if [ "$family" = deb ]; then
-    at sh -c "chmod 0700 /root && mv $shell_file /root/hidden && ln -s /root/hidden $shell_file"
-    rm "$root/usr/share/aurora/private-by-default"
-    before=$(scheduler_pid)
-    must "deb: upgrade of an older installation with a link to an inaccessible file" to_version "$second"
-    check "deb: the scheduler has restarted" other_pid
-    check "deb: and leads" until_ok 30 answers /leaderhealth 200
-    at mv /root/hidden $shell_file
-    marker_is_reported() { startup | grep -q 'readable again; delete /etc/aurora/skip-unreadable'; }
-    check "deb: that exception is reported once it is obsolete" marker_is_reported
-    at sh -c 'cd /etc/aurora && rm skip-unreadable public-reads unrotated-task-logs open-task-ports *-networks'
-    must "deb: version change with a readable configuration" to_version "$first"
-    check "deb: it has the new defaults again" until_ok 30 answers /state 403
-fi
+at chmod 0644 "$configuration"
 
 # --- a log that only the newer version reads
 

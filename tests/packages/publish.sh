@@ -25,8 +25,7 @@ case $kinds in *rpm*)
     check "the RPM has them too" has_notices
     has_shared_scripts() {
         rpm -qp --scripts "$out"/aurora-scheduler-"$first"-1.*.rpm > "$work/scriptlets" &&
-            ! grep -hvxF -f "$work/scriptlets" packaging/bin/migrate-protected-mode packaging/bin/prepare-downgrade \
-                packaging/bin/is-unreadable
+            ! grep -hvxF -f "$work/scriptlets" packaging/bin/refuse-old-daemons packaging/bin/close-old-defaults
     }
     check "the RPM's scriptlets include the shared scripts" has_shared_scripts ;;
 esac

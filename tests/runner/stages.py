@@ -162,7 +162,7 @@ def e2e() -> Iterator[Job]:
 
 
 def previous() -> Iterator[Job]:
-    """The previous release's own tests of deploys, files, data and the manual, with the new programs."""
+    """The previous release's own tests of its manual, with the new programs."""
     if not (PREVIOUS / "e2e").exists():
         raise Unavailable("the tests of the previous release were not built")
     lines = Path("tests/runner/previous-differences").read_text().splitlines()
@@ -173,7 +173,7 @@ def previous() -> Iterator[Job]:
         job.name = job.name.removeprefix("e2e::")
         if job.name in differing:
             job.command, job.reports = [*MUST_FAIL, *job.command], "status"
-        if job.name.startswith(("deploy::", "files::", "manual::")):
+        if job.name.startswith("manual::"):
             job.command[:0] = ["env", f"AURORA_RELEASES={releases}"]
             yield isolated(job)
 
