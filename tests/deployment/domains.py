@@ -33,13 +33,13 @@ def app(environ, start_response):
     start_response(status, [])
     return [' '.join(['first', *seen]).encode()]
 """
-BLOG_JOB = f"""edition = 2
+BLOG_JOB = f"""
 jobs = [Service(name='blog', files='config.ru', command='puma -b tcp://127.0.0.1:$PORT', expose=8001, domain='{BLOG}',
                 constraints={{'host': 'one'}}, update_config=UpdateConfig(watch_secs=1))]
 """
 ECHO, MOVED = "echo.example.com", "moved.example.com"
 # Responds with the head of the request, which no server has interpreted.
-ECHO_JOB = f"""edition = 2
+ECHO_JOB = f"""
 program = '''
 import http.server, os
 class Echo(http.server.BaseHTTPRequestHandler):
@@ -253,7 +253,7 @@ def domain_moves_to_another_job_and_back_under_load(cluster):
     def release(jobs):
         base = "Service(command='echo $TEXT > index.html; exec python3 -m http.server $PORT', disposable='index.html',"
         base += " update_config=UpdateConfig(watch_secs=2))"
-        cluster.desk.write("/home/shop/move.aurora", f"edition = 2\nsite = {base}\njobs = [{jobs}]")
+        cluster.desk.write("/home/shop/move.aurora", f"site = {base}\njobs = [{jobs}]")
         cluster.desk.run("aurora deploy move.aurora", "shop")
 
     def wait_for_text(text):
@@ -381,7 +381,7 @@ def later_host_pulls_a_private_image_and_serves_both_names(cluster):
         four.run(disable)
         name = "nginx.example.org"
         fields = f"expose=Expose('http', 8080, target=80), domain='{name}', constraints={{'host': 'four'}}"
-        job = f"edition = 2\njobs = [Service(name='nginx', image='{registry}/library/nginx', {fields})]\n"
+        job = f"jobs = [Service(name='nginx', image='{registry}/library/nginx', {fields})]\n"
         cluster.desk.write("/srv/nginx.aurora", job)
         cluster.desk.run("aurora deploy /srv/nginx.aurora", "shop")
         assert "Welcome to nginx" in fetch(cluster, cluster.hosts[0], name)[1]

@@ -29,7 +29,7 @@ def isolated_task_cannot_do_what_a_plain_one_can(cluster):
     host.write("/etc/sudoers.d/shop", "shop ALL=(ALL) NOPASSWD: ALL\n")
     for name, fields in JOBS.items():
         job = f"Job(name='{name}', constraints={{'host': '{host.name}'}}, {fields})"
-        host.write(f"{TOP}/{name}.aurora", f"edition = 2\njobs = [{job}]\n")
+        host.write(f"{TOP}/{name}.aurora", f"jobs = [{job}]\n")
     lines = (f"({script}) && echo {name}:allowed || echo {name}:denied\n" for name, script in ACTIONS.items())
     host.write(f"{TOP}/actions", "".join(lines))
     host.run(f"chown -R shop: {TOP}; loginctl enable-linger shop")

@@ -20,11 +20,11 @@ INSTANCE = f"{DATA}/dba/prod/media/0"
 CHECKSUM = f"cd {INSTANCE}/uploads; cksum *"
 # The project, which is $0, may itself be in /tmp.
 WITH_OWN_TMP = 'cd "$0"; mount -t tmpfs tmpfs /tmp; mkdir -p "$0"; mount --no-canonicalize --rbind . "$0"; exec "$@"'
-PER_HOST = """edition = 2
+PER_HOST = """
 jobs = [Service(name='each', instances='per-host', data=Data('own', backup=Backup(to=Secret('backups'))),
                 command='hostname >> {{data[own]}}/hosts; exec sleep infinity')]
 """
-SLOW = """edition = 2
+SLOW = """
 jobs = [Job(name='slow-migrate', command='sleep SECONDS'),
         Service(name='slow-web', command='exec sleep 9SECONDS00', update_config=UpdateConfig(watch_secs=1))]
 """
@@ -110,7 +110,7 @@ def storage_is_prepared(cluster):
 
 def files_are_backed_up_to_sftp(cluster):
     host = cluster.follower()
-    host.write("/home/dba/app/media.aurora", without_nightly_backup(documented(PAGE, "edition = 3")))
+    host.write("/home/dba/app/media.aurora", without_nightly_backup(documented(PAGE, "name='media'")))
     host.write("/home/dba/backups.env", cluster.sftp)
     host.run("chown -R dba: /home/dba/app")
     commands = documented(PAGE, "aurora secret set")

@@ -6,7 +6,7 @@ import re
 from hosts import CURL_AS_ROOT, PROJECT, documented, shell, wait_for
 
 EXAMPLE = "/usr/share/doc/aurora-tools/examples/hello_world.aurora"
-STOP_ORDER_JOBS = """edition = 2
+STOP_ORDER_JOBS = """
 def job(name, seconds, last_request='curl -sf localhost:5433', **fields):
   command = "trap 'sleep %d; %s && echo %s >> /srv/stopped; exit' TERM; " % (seconds, last_request, name)
   command += 'python3 -m http.server $PORT & wait' if 'expose' in fields else 'sleep infinity & wait'

@@ -141,7 +141,7 @@ def host_that_dies_while_it_builds_is_replaced(cluster):
     command = "touch /var/tmp/building; until test -e /var/tmp/go; do sleep 0.1; done; hostname > builder"
     fields = f"name='built', command='sleep 600', constraints={{'host': '!{client.name}'}}, instances='per-host'"
     fields += ", paths='/var/tmp'"
-    client.write("/home/shop/built.aurora", f"edition = 2\njobs = [Service({fields}, build='{command}')]\n")
+    client.write("/home/shop/built.aurora", f"jobs = [Service({fields}, build='{command}')]\n")
     with ThreadPoolExecutor() as pool:
         deploy = pool.submit(client.run, "aurora deploy", "shop")
         [victim] = wait_for("the build", lambda: [it for it in others if it.path("/var/tmp/building").exists()])

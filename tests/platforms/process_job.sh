@@ -57,7 +57,8 @@ echo start >> {{data[state]}}/starts
 echo serving
 cd site && exec /usr/bin/python3 -m http.server --bind 127.0.0.1 $PORT"""
 jobs = [Service(role='games', name='web', command=serve, expose=8000, data=[Data('state')], env={'WORD': Secret('word')},
-                files=[Files('site'), Files('conf', render=True)], update_config=UpdateConfig(watch_secs=0))]
+                files=[Files('site'), Files('conf', render=True)], update_config=UpdateConfig(watch_secs=0),
+                isolate=False)]
 END
 printf sesame > word
 

@@ -40,7 +40,7 @@ are_limited() {
     for cgroup in $(cgroups); do grep -qx '[0-9]*' "/sys/fs/cgroup$cgroup/pids.max" || return; done
 }
 check "each instance has a cgroup that limits its processes" are_limited
-echo "edition = 2; jobs = [Job(name='hog', ram='32MB', command='tail /dev/zero')]" > /home/alice/hog.aurora
+echo "jobs = [Job(name='hog', ram='32MB', command='tail /dev/zero')]" > /home/alice/hog.aurora
 as_alice 'aurora deploy hog.aurora --yes'
 is_killed() { dmesg | grep -q 'oom_memcg=/aurora/.*-hog-'; }
 check "the kernel enforces a task's memory limit" until_ok 60 is_killed

@@ -41,7 +41,6 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("--program", type=Path, default=Path("/usr/bin/aurora"), help="aurora, with aurora-executor installed for it")
-    add("--edition", type=int, default=Aurora.edition, help="of the job files; default: %(default)s")
     add("--supervisord", type=Path, help=f"default: installs {install.SUPERVISOR} from PyPI")
     add("--nomad", type=Path, help=f"default: installs {install.NOMAD} from conda-forge with micromamba")
     add("--compose", type=Path, help=f"default: installs {install.COMPOSE} from conda-forge with micromamba")
@@ -68,7 +67,6 @@ def parse_arguments() -> argparse.Namespace:
 
 def measure(options: argparse.Namespace) -> None:
     programs = {**vars(options), Aurora.name: options.program}
-    Aurora.edition = options.edition
     report = rows.Report()
     try:
         if set(options.rows) - AURORA_ROWS:

@@ -179,7 +179,6 @@ class System(ABC):
 
 class Aurora(System):
     name = "aurora"
-    edition = 3
     isolates = True
     PORT = 8000
     URL = "http://127.0.0.1:8081"
@@ -222,7 +221,7 @@ class Aurora(System):
             fields += f", build={self.build}"
         if self.data:
             fields += f", data={self.data}"
-        text = f"edition = {self.edition}\njobs = [Service({fields})]"
+        text = f"jobs = [Service({fields})]"
         return [str(self.program), "deploy", self.write(f"{job.name}.aurora", text)]
 
     def stop_command(self, job: Job) -> list[str]:

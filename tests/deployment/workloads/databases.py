@@ -8,7 +8,7 @@ from recovery import serve_sftp
 from . import user
 
 PAGE = "packaging/manual/data-backups.md"
-VALKEY = """edition = 2
+VALKEY = """
 server = Service(env={'PATH': '/opt/conda/bin:/usr/bin'})
 start = 'valkey-server --port $PORT --protected-mode no --repl-diskless-sync-delay 0'
 backup = Backup(to=Secret('backups'), dump='valkey-cli -p $PORT save >&2; cat {{data[keys]}}/dump.rdb',
@@ -18,7 +18,7 @@ jobs = [server(name='primary', expose=Expose('kv', 6379), data=Data('keys', back
         server(name='replica', expose=Expose('kv', 6380), command=start + ' --replicaof 127.0.0.1 6379')]
 """
 # Only root is an administrator, and its password comes from the environment.
-MARIADB_LIKE_ITS_IMAGE = """edition = 3
+MARIADB_LIKE_ITS_IMAGE = """
 start = '''
 cd {{data[db]}}
 if [ ! -d mysql ]; then

@@ -8,11 +8,11 @@ from hosts import wait_for
 
 from . import user
 
-BROKER = """edition = 2
+BROKER = """
 jobs = [Service(name='broker', image='mosquitto:2', expose=1883,
                 files=[Secret('passwords', file='/etc/mosquitto/passwords')])]
 """
-MONITORING = """edition = 2
+MONITORING = """
 jobs = [Service(name='target', instances='per-host', expose=8000, announce=Announcer(),
                 command='echo value 1 > metrics; exec python3 -m http.server $PORT'),
         Service(name='prometheus', files='prometheus.yml', expose=Expose('http', 9090, check='/-/ready'),

@@ -10,7 +10,7 @@ from hosts import documented, wait_for
 PAGE = "packaging/manual/websites.md"
 SITE, WWW, INTRANET = "example.com", "www.example.com", "intranet.example.com"
 # Each responds with its name and with what it has learned about the request.
-SERVICES = """edition = 3
+SERVICES = """
 seen = '{http.request.uri} {http.request.header.X-Forwarded-For} {http.request.header.X-Forwarded-Proto}'
 jobs = [Service(name=name, expose=port, update_config=UpdateConfig(watch_secs=0),
                 command=f"caddy respond --listen :$PORT --body '{name} {seen} [{{http.request.header.Authorization}}]'")
