@@ -186,6 +186,8 @@ pub(super) struct Leader {
     pub(super) started: Instant,
     /// Position of the entry that completes the recovery of earlier terms.
     pub(super) barrier: Position,
+    /// Whether the barrier is learned.
+    pub(super) has_recovered: bool,
     /// Whether the owner has been notified of the leadership.
     pub(super) is_announced: bool,
     /// Position of the next proposal.
@@ -228,6 +230,7 @@ impl Leader {
             ballot,
             started: now,
             barrier: learned,
+            has_recovered: false,
             is_announced: false,
             next: learned.next(),
             peers: BTreeMap::new(),

@@ -54,7 +54,8 @@ pub enum Effect {
     },
     /// The known leader has changed to the owner of this ballot, or to none.
     Leader(Option<Ballot>),
-    /// This replica is now the leader. All earlier entries have been emitted as `Learned`.
+    /// This replica is now the leader. All earlier entries have been emitted as `Learned`, and the feature level is at
+    /// least the floor.
     Leading {
         /// The term.
         ballot: Ballot,

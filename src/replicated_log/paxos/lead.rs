@@ -241,12 +241,14 @@ impl Replica {
         }
     }
 
+    /// Notifies the owner of the term once earlier terms are recovered and the feature level has reached the floor.
     fn announce(&mut self) {
-        let learned = self.acceptor.learned;
-        if let Role::Leader(leader) = &mut self.role
-            && !leader.is_announced
-            && learned >= leader.barrier
-        {
+        let is_at_floor = self.configuration().feature_level >= self.options.feature_level_floor;
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
+        leader.has_recovered = self.acceptor.learned >= leader.barrier;
+        if leader.has_recovered && is_at_floor && !leader.is_announced {
             leader.is_announced = true;
             let ballot = leader.ballot;
             self.set_leader(Some(ballot));

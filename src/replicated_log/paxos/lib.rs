@@ -13,10 +13,10 @@
 //! **The protocol.** A [`Ballot`] belongs to one replica, so two coordinators never share one. A candidate requests
 //! promises for every position above what it has learned. A quorum of promises reveals every value that may have been
 //! chosen; the candidate proposes those again under its own ballot, with a no-op in each gap, followed by an entry of
-//! its own. It becomes leader only when that entry is learned. Entries are then replicated as *runs*: consecutive
-//! positions with one ballot. *Learned* is a watermark: a follower adopts the coordinator's watermark as far as it
-//! holds entries of the same ballot, and requests the rest. A coordinator that sees a higher ballot steps down
-//! immediately.
+//! its own. It becomes leader only when that entry is learned, and the feature level has reached
+//! [`Options::feature_level_floor`]. Entries are then replicated as *runs*: consecutive positions with one ballot.
+//! *Learned* is a watermark: a follower adopts the coordinator's watermark as far as it holds entries of the same
+//! ballot, and requests the rest. A coordinator that sees a higher ballot steps down immediately.
 //!
 //! **Elections** start with a pre-vote, which a replica denies while it is in contact with a leader. A leader that
 //! loses contact with a quorum steps down. A read is served once a quorum has confirmed the leadership after the read

@@ -268,6 +268,18 @@ impl Replica {
         Ok(())
     }
 
+    /// Raises the feature level to the floor. Unlike a raise above it, this needs only a quorum and has no delay: the
+    /// owner cannot lead before, and no peer below the floor is admitted.
+    pub(super) fn poll_floor(&mut self, now: Instant) {
+        let level = self.options.feature_level_floor;
+        let has_recovered = matches!(&self.role, Role::Leader(leader) if leader.has_recovered);
+        if has_recovered && self.configuration().feature_level < level {
+            // If the raise is in progress or lacks a quorum, the next input retries.
+            self.request_change(now, Change::FeatureLevel { level }, true)
+                .ok();
+        }
+    }
+
     /// Advances the pending change, if any.
     pub(super) fn poll_change(&mut self, now: Instant) {
         let Role::Leader(leader) = &self.role else {
@@ -288,7 +300,7 @@ impl Replica {
             Ok(next) => next,
             Err(error) => return self.abort_change(is_own, error),
         };
-        if !leader.is_announced || (drains && !is_drained) {
+        if !leader.has_recovered || (drains && !is_drained) {
             return;
         }
         match self.check_ready(now, &change, &next) {
@@ -405,7 +417,7 @@ impl Replica {
     /// Emits [`Effect::Settled`] once for the current configuration.
     pub(super) fn poll_settled(&mut self) {
         let position = self.configured.position;
-        let is_due = |leader: &Leader| leader.is_announced && leader.settled < position;
+        let is_due = |leader: &Leader| leader.has_recovered && leader.settled < position;
         if !matches!(&self.role, Role::Leader(leader) if is_due(leader)) || !self.can_settle() {
             return;
         }

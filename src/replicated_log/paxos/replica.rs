@@ -44,6 +44,8 @@ pub struct Options {
     pub address: Arc<str>,
     /// The highest feature level that this binary supports.
     pub feature_level: u32,
+    /// The lowest feature level at which the owner may lead. A new leader first raises a lower level to it.
+    pub feature_level_floor: u32,
     /// Delay from the start of a term until the feature level is raised, during which older binaries can still rejoin.
     pub feature_level_delay: Duration,
     /// Whether the replica is configured with peers, in which case it never forms a single-member ensemble.
@@ -56,6 +58,7 @@ impl Default for Options {
             timing: Timing::default(),
             address: Arc::default(),
             feature_level: 1,
+            feature_level_floor: 1,
             feature_level_delay: Duration::ZERO,
             has_peers: false,
         }
@@ -614,6 +617,7 @@ impl Replica {
             self.restart_campaign(now, rng);
         }
         self.poll_settled();
+        self.poll_floor(now);
         self.poll_change(now);
         self.poll_hand_over(now, rng);
         let status = self.shown_status();

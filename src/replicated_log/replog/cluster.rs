@@ -58,13 +58,13 @@ pub struct MemberInfo {
     pub is_reachable: bool,
     /// Replication lag in entries, if the member has connected since this process started.
     pub lag: Option<u64>,
-    /// The member's release. Releases before 0.4.0 do not report it.
+    /// The member's release.
     pub version: Option<String>,
-    /// The public host key of another member. Releases before 0.6.0 do not report it.
+    /// The public host key of another member.
     pub host_key: Option<String>,
     /// The address of another member on its latest connection.
     pub ip: Option<IpAddr>,
-    /// Witnesses and releases before 0.6.0 report none.
+    /// A witness reports none.
     pub settings: Option<Arc<SchedulerSettings>>,
     /// The highest feature level that the member supports.
     pub feature_level: Option<u32>,

@@ -400,7 +400,8 @@ impl LogHandle {
         self.shared.lock().stands_aside = stands_aside;
     }
 
-    /// Returns the feature level of the log, which is at least 1. No entry needs a higher level.
+    /// Returns the feature level of the log, which no entry exceeds. While this replica leads, it is at least
+    /// [`FEATURE_LEVEL_FLOOR`](aurora_base::version::FEATURE_LEVEL_FLOOR).
     pub fn feature_level(&self) -> u32 {
         let shown = self.shared.lock();
         let configuration = shown.ensemble.configuration.as_ref();

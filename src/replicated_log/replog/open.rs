@@ -375,6 +375,7 @@ impl OpenContext {
                 timing: Timing::default(),
                 address,
                 feature_level: version::feature_level(),
+                feature_level_floor: version::FEATURE_LEVEL_FLOOR,
                 feature_level_delay: options.feature_level_delay,
                 has_peers,
             },

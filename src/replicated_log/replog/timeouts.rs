@@ -9,6 +9,8 @@ pub(crate) const PEER_CONNECT: Duration = Duration::from_secs(2);
 /// Minimum and maximum backoff between attempts.
 pub(crate) const PEER_RETRY_MIN: Duration = Duration::from_millis(20);
 pub(crate) const PEER_RETRY_MAX: Duration = Duration::from_millis(500);
+/// Delay before a peer below the feature level floor is dialed again.
+pub(crate) const OUTDATED_PEER_RETRY: Duration = Duration::from_secs(10);
 /// Minimum interval between log lines for failed attempts, or for the same kind of rejection.
 pub(crate) const PEER_LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval between keepalives on an idle connection.

@@ -41,7 +41,8 @@ pub(crate) trait LogPort: Send + Sync + 'static {
         token: u64,
     ) -> impl Future<Output = Result<(), AppendError>> + Send;
 
-    /// Returns the log's feature level, which limits what may be written and which releases may lead.
+    /// Returns the log's feature level, which limits what may be written and which releases may lead. It is at
+    /// least the floor once the log has announced a term.
     fn feature_level(&self) -> u32;
 
     /// Returns a `host:port` of this scheduler, with the host name that the cluster has adopted.

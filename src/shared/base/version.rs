@@ -1,7 +1,8 @@
-//! The version of this binary, and the highest feature level that it supports.
+//! The version of this binary, and the feature levels that it supports.
 //!
-//! Both are stored in one place in the executable, after a unique marker, so that a built binary can be restamped.
-//! `packaging/build --version V --level N` does this to give upgrade tests two versions from one build.
+//! The version and the highest level are stored in one place in the executable, after a unique marker, so that a built
+//! binary can be restamped. `packaging/build --version V --level N` does this to give upgrade tests two versions from
+//! one build.
 
 use std::hint::black_box;
 
@@ -11,6 +12,13 @@ const VERSION_BYTES: usize = 32;
 /// Highest feature level of this source tree. A release increments it if it stores anything that the previous release
 /// cannot read: see [`crate::tagged`].
 const FEATURE_LEVEL: u32 = 10;
+
+/// Lowest feature level that this release writes, and that a peer must support. Data of lower levels is still read, and
+/// a leader raises a log to this level before it writes anything.
+pub const FEATURE_LEVEL_FLOOR: u32 = 9;
+
+/// The release that introduced [`FEATURE_LEVEL_FLOOR`], which is the oldest that runs beside this one.
+pub const OLDEST_PEER_RELEASE: &str = "0.9.0";
 
 /// Length of the stamp: the marker, the version, and the three-digit level.
 const BYTES: usize = MARK_BYTES + VERSION_BYTES + 3;
@@ -57,10 +65,13 @@ pub fn version() -> &'static str {
     part(MARK_BYTES, MARK_BYTES + VERSION_BYTES)
 }
 
-/// Returns the highest feature level that this binary reads and writes; at least 1.
+/// Returns the highest feature level that this binary reads and writes; at least [`FEATURE_LEVEL_FLOOR`].
 pub fn feature_level() -> u32 {
     let digits = part(MARK_BYTES + VERSION_BYTES, BYTES);
-    digits.parse().unwrap_or(FEATURE_LEVEL).max(1)
+    digits
+        .parse()
+        .unwrap_or(FEATURE_LEVEL)
+        .max(FEATURE_LEVEL_FLOOR)
 }
 
 #[cfg(test)]

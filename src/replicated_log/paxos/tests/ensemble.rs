@@ -97,6 +97,10 @@ pub(super) struct Ensemble {
     pub(super) held_up: Vec<(u64, u64, Message)>,
     /// Selects the messages to hold back.
     pub(super) holds_up: fn(u64, u64, &Body) -> bool,
+    /// The feature levels of replicas that start from now on.
+    pub(super) options: Options,
+    /// Number of steps after which messages and disks stand still.
+    pub(super) steps_left: usize,
     has_peers: bool,
     rng: Rng,
 }
@@ -122,6 +126,8 @@ impl Ensemble {
             cut: BTreeSet::new(),
             held_up: Vec::new(),
             holds_up: |_, _, _| false,
+            options: Options::default(),
+            steps_left: usize::MAX,
             has_peers,
             rng: Rng::from_seed(7),
         }
@@ -162,7 +168,7 @@ impl Ensemble {
         let options = Options {
             address: slot(host).1.address,
             has_peers: self.has_peers,
-            ..Options::default()
+            ..self.options.clone()
         };
         let node = self.node(id);
         node.core = Some(Replica::new(node.durable.recovered(), options));
@@ -221,7 +227,8 @@ impl Ensemble {
 
     /// Delivers messages and syncs disks until the ensemble is idle.
     pub(super) fn settle(&mut self) {
-        loop {
+        while self.steps_left > 0 {
+            self.steps_left -= 1;
             let mut is_quiet = true;
             for id in self.ids() {
                 is_quiet &= !self.execute_effects(id);
@@ -269,6 +276,13 @@ impl Ensemble {
         let mut has_done = false;
         while let Some(effect) = core.poll_effect() {
             has_done = true;
+            if let Effect::Leading { .. } = effect {
+                let level = core.configuration().feature_level;
+                assert!(
+                    level >= core.options.feature_level_floor,
+                    "leads at {level}"
+                );
+            }
             match effect {
                 Effect::Persist { ticket, records } => node.unsynced.push_back((ticket, records)),
                 Effect::Send { to, message } => self.network.push_back((id, to.0, message)),

@@ -4,6 +4,7 @@ mod acceptor;
 mod conformance;
 mod election;
 mod ensemble;
+mod floor;
 mod leading;
 mod member_slots;
 mod membership;

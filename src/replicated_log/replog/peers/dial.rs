@@ -1,13 +1,14 @@
 //! Connection setup: dialing, accepting, and the `Hello` exchange.
 
+use super::link;
 use super::network::Inner;
-use super::{foreign, link};
 use crate::timeouts;
-use crate::wire::{Claim, FRAME_BYTES_MAX, Frame, Hello, Rejection, WireError};
+use crate::wire::{FRAME_BYTES_MAX, Frame, Hello, Rejection, WireError};
 use async_channel::Receiver;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock;
 use aurora_base::rng::Rng;
+use aurora_base::version::{self, FEATURE_LEVEL_FLOOR, OLDEST_PEER_RELEASE};
 use aurora_net::Protocol;
 use aurora_net::frames::{self, Connection, ConnectionError};
 use aurora_net::keyring::Renewal;
@@ -31,6 +32,8 @@ enum DialError {
     UnexpectedFrame,
     #[error("{0}")]
     Io(#[from] std::io::Error),
+    #[error("the peer's release is too old")]
+    Outdated,
     #[error("the replica was rejected")]
     Rejected(Rejection),
     #[error("{0}")]
@@ -58,6 +61,8 @@ pub(super) async fn keep_connected(inner: Arc<Inner>, address: Arc<str>, mut rng
                 log::debug!("{address} is this replica's own address");
                 return;
             }
+            // It would log every attempt. After its upgrade, a member dials this replica itself.
+            Err(DialError::Outdated) => rt::sleep(timeouts::OUTDATED_PEER_RETRY).await,
             Err(error) => {
                 let renewal = match &error {
                     DialError::Connection(ConnectionError::Handshake(
@@ -164,11 +169,15 @@ async fn establish(
     hello: Hello,
     is_dialed_here: bool,
 ) -> Result<ReplicaId, DialError> {
+    if hello.feature_level < FEATURE_LEVEL_FLOOR {
+        reject_outdated(inner, &mut connection, &hello).await;
+        return Err(DialError::Outdated);
+    }
     let hangup = connection.hangup.clone();
     let established = match inner.admit(hello.clone(), is_dialed_here, hangup) {
         Ok(established) => established,
-        Err(rejection @ Rejection::Foreign(_)) => {
-            reject_foreign(inner, &mut connection, hello, rejection).await?;
+        Err(Rejection::Foreign(_)) => {
+            reject_foreign(inner, &mut connection).await?;
             return Err(DialError::Foreign);
         }
         Err(rejection) => {
@@ -189,32 +198,30 @@ async fn establish(
 }
 
 /// Exchanges claims with a scheduler of another cluster, so that each can decide whether to exit.
-async fn reject_foreign(
-    inner: &Arc<Inner>,
-    connection: &mut Connection,
-    hello: Hello,
-    rejection: Rejection,
-) -> Result<(), DialError> {
-    let mine = inner.claim();
-    if hello.supports_join() {
-        send(connection, &Frame::Claim(mine)).await?;
-        if let Frame::Claim(theirs) = receive_frame(connection).await? {
-            inner.report_foreign(theirs).await;
-        }
-        return Ok(());
+async fn reject_foreign(inner: &Arc<Inner>, connection: &mut Connection) -> Result<(), DialError> {
+    send(connection, &Frame::Claim(inner.claim())).await?;
+    if let Frame::Claim(theirs) = receive_frame(connection).await? {
+        inner.report_foreign(theirs).await;
     }
-    let response = if foreign::may_stop_old_release(&mine.hello, &hello) {
-        Frame::Rejected(rejection)
-    } else {
-        Frame::Hello(mine.hello)
-    };
-    let theirs = Claim {
-        hello,
-        has_jobs: None,
-        is_joiner: false,
-    };
-    inner.report_foreign(theirs).await;
-    send(connection, &response).await
+    Ok(())
+}
+
+/// Reports on both sides that a peer is below the feature level floor, at most once per interval.
+async fn reject_outdated(inner: &Inner, connection: &mut Connection, hello: &Hello) {
+    if !inner.should_report_outdated(hello) {
+        return;
+    }
+    let own = version::version();
+    let text = format!(
+        "the scheduler at {} runs a release before {OLDEST_PEER_RELEASE} (feature level {}), which cannot run beside \
+         {own}, so they ignore each other. Upgrade it to {own}",
+        hello.address, hello.feature_level
+    );
+    log::error!("rejected a peer: {text}");
+    // Every release decodes this variant and keeps serving with its quorum. The others with a text make it exit.
+    if let Err(error) = send(connection, &Frame::Rejected(Rejection::Foreign(text))).await {
+        log::debug!("{}: {error}", hello.address);
+    }
 }
 
 /// Accepts connections until the listener closes.

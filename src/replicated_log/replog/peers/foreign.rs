@@ -35,11 +35,6 @@ pub(crate) fn must_yield(me: &Claim, them: &Claim) -> bool {
     }
 }
 
-/// Whether a scheduler older than 0.4.0 may be sent a rejection, which makes it exit.
-pub(super) fn may_stop_old_release(me: &Hello, them: &Hello) -> bool {
-    me.voters().count() > 1 && is_standalone(them)
-}
-
 fn is_standalone(hello: &Hello) -> bool {
     hello.voters().all(|it| it.member.id == hello.member.id)
 }

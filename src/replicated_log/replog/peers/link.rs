@@ -63,9 +63,6 @@ pub(super) async fn run(
         inner: Arc::clone(inner),
         queue: Arc::clone(&established.queue),
         version: None,
-        sends_profile: established.hello.supports_join(),
-        supports_level_6: established.hello.feature_level >= Frame::HOST_KEY_LEVEL,
-        supports_own_flags: established.hello.feature_level >= Frame::OWN_FLAGS_LEVEL,
         activity,
     };
     let sending = sender.run(writer, hangup.clone());
@@ -157,30 +154,20 @@ struct LinkWriter {
     queue: Arc<Queue>,
     /// Version of the last `Hello` sent. The one from the handshake may already be stale.
     version: Option<u64>,
-    sends_profile: bool,
-    supports_level_6: bool,
-    supports_own_flags: bool,
     activity: ActivityCounters,
 }
 
 impl LinkWriter {
-    /// Queues this replica's description, as far as the peer can decode it.
+    /// Queues this replica's description.
     fn describe(&self, writer: &mut FrameWriter) {
         writer.feed(&Frame::Hello(self.inner.hello()).encode());
-        if self.supports_level_6 {
-            if let Some(key) = &self.inner.keyring.host {
-                writer.feed(&Frame::HostKey(key.public()).encode());
-            }
-            if let Some(mut settings) = self.inner.settings() {
-                if !self.supports_own_flags {
-                    Arc::make_mut(&mut settings).own_flags.clear();
-                }
-                writer.feed(&Frame::Settings(settings).encode());
-            }
+        if let Some(key) = &self.inner.keyring.host {
+            writer.feed(&Frame::HostKey(key.public()).encode());
         }
-        if self.sends_profile {
-            writer.feed(&Frame::Profile(self.inner.profile()).encode());
+        if let Some(settings) = self.inner.settings() {
+            writer.feed(&Frame::Settings(settings).encode());
         }
+        writer.feed(&Frame::Profile(self.inner.profile()).encode());
     }
 
     /// Sends queued messages. Returns the reason for closing the connection, or `None` if the log has closed.

@@ -71,7 +71,7 @@ pub(crate) enum PeerEvent {
 pub(crate) struct PeerInfo {
     /// The peer's latest `Hello`.
     pub hello: Arc<Hello>,
-    /// The peer's latest profile, unless it runs an older release.
+    /// The peer's latest profile, once it has arrived.
     pub profile: Option<Arc<Profile>>,
     /// The peer's public host key, if it has one.
     pub host_key: Option<String>,
@@ -115,6 +115,8 @@ struct State {
     links: BTreeMap<ReplicaId, Link>,
     known: BTreeMap<ReplicaId, PeerInfo>,
     history: PeerHistory,
+    /// When each process below the feature level floor was last reported, by its boot ID.
+    outdated: BTreeMap<u64, Instant>,
     dialers: BTreeMap<Arc<str>, Fiber<()>>,
     acceptor: Option<Fiber<()>>,
     /// The number of the next connection.
@@ -160,6 +162,7 @@ impl Network {
                 links: BTreeMap::new(),
                 known: BTreeMap::new(),
                 history: PeerHistory::default(),
+                outdated: BTreeMap::new(),
                 dialers: BTreeMap::new(),
                 acceptor: None,
                 next: 0,
@@ -520,6 +523,18 @@ impl Inner {
         if let Some(muted) = self.rejected.admit(clock::now()) {
             log::error!("rejected a peer: {text} ({muted} similar messages suppressed)");
         }
+    }
+
+    /// Whether a report about this peer below the feature level floor is due. If so, starts its next interval.
+    pub(super) fn should_report_outdated(&self, hello: &Hello) -> bool {
+        let now = clock::now();
+        let outdated = &mut self.lock().outdated;
+        outdated.retain(|_, at| now.since(*at) < timeouts::PEER_LOG_INTERVAL);
+        let is_due = outdated.len() < MEMBERS_MAX && !outdated.contains_key(&hello.boot);
+        if is_due {
+            outdated.insert(hello.boot, now);
+        }
+        is_due
     }
 
     /// Runs a connection until it closes.

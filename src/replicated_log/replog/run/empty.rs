@@ -83,14 +83,6 @@ impl Empty {
             if let Some(peer) = peers.iter().find(|peer| self.admits(peer)) {
                 return self.join_ensemble(&peer.hello).await;
             }
-            if let Some(old) = peers.iter().find(|peer| peer.pulse.is_leading)
-                && !self.members.join.is_empty()
-            {
-                self.report(format!(
-                    "the leader at {} runs a release before 0.4.0; upgrade the cluster first",
-                    old.hello.address
-                ));
-            }
             // A new leader is visible only in keepalives, which produce no events, so poll.
             let poll = (!peers.is_empty()).then(|| now + timeouts::LEADER_POLL_INTERVAL);
             match self.input(notice.min(poll.unwrap_or(Instant::NEVER))).await {
@@ -192,7 +184,7 @@ impl Empty {
     fn admits(&self, peer: &PeerInfo) -> bool {
         let address = self.members.address();
         let has_slot = peer.hello.slots.iter().any(|slot| slot.address == *address);
-        let may_join = !self.members.join.is_empty() && peer.hello.supports_join();
+        let may_join = !self.members.join.is_empty();
         // A replica without peers may be waiting for a restore, which a leftover learner must not prevent.
         let is_trusted = peer.pulse.is_leading || (has_slot && self.members.peers().len() > 1);
         !address.is_empty() && is_trusted && (has_slot || may_join)

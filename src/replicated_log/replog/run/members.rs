@@ -252,7 +252,7 @@ impl Members {
     pub(super) fn rejected_by(&mut self, now: Instant, by: &Arc<str>, rejection: Rejection) {
         match rejection {
             Rejection::Duplicate | Rejection::Yourself => {}
-            // From an older release, which does not report which side is the newcomer.
+            // The peer cannot run beside this release. This replica may still have a quorum without it.
             Rejection::Foreign(reason) => {
                 self.log_throttled(now, format!("rejected by {by}: {reason}"))
             }

@@ -89,7 +89,6 @@ impl Survey {
                     return Reach::Failed(format!("{from} cannot connect to {address}: {text}"));
                 }
                 (None, Some(voter)) => reach = Reach::Unconfirmed(Arc::clone(voter)),
-                // COMPAT: releases before 0.7.0 reject the `Reach` request, which must not block the new address.
                 (Some(_), _) | (None, None) => {}
             }
         }

@@ -16,9 +16,6 @@ use std::time::Duration;
 /// Maximum number of redirects per attempt.
 const REDIRECTS_MAX: usize = 8;
 
-/// The feature level that introduced `Files`.
-const FILES_LEVEL: u32 = 3;
-
 /// The running replica to contact, with its key file and the timeout.
 struct PeerTarget {
     peer: String,
@@ -147,9 +144,6 @@ fn missing_copies(target: &PeerTarget, key: &SecretKey, files: FileStore) -> Res
     let Response::Status(report) = status.map_err(|Failure(reason)| reason)? else {
         return Err(format!("unexpected response from {}", target.peer));
     };
-    if report.feature_level < FILES_LEVEL {
-        return Ok(0);
-    }
     let leader = report.members.iter().find(|it| it.role == Role::Leader);
     (files.missing_copies)(&leader.ok_or("there is no leader")?.address, key)
         .map_err(|it| it.to_string())

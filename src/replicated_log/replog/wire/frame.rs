@@ -48,18 +48,12 @@ pub(crate) struct Hello {
 }
 
 impl Hello {
-    /// The quorum size that signals a request to join. The format of `Hello` is frozen, and no release accepts this
-    /// size as a flag, so older releases ignore such a replica.
+    /// The quorum size that signals a request to join. The format of `Hello` is frozen, and no flag has this value.
     pub(crate) const JOINING_QUORUM: u32 = 0;
 
     /// Whether the sender requests promotion from learner to voter.
     pub(crate) fn wants_to_join(&self) -> bool {
         self.quorum == Self::JOINING_QUORUM
-    }
-
-    /// Whether the sender can decode [`Frame::Profile`] and [`Frame::Claim`], and promotes learners.
-    pub(crate) fn supports_join(&self) -> bool {
-        self.feature_level >= 4
     }
 
     /// Returns the members of the sender's ensemble.
@@ -74,7 +68,7 @@ impl Hello {
     }
 }
 
-/// An extension of [`Hello`], since feature level 4.
+/// An extension of [`Hello`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Profile {
     /// The cluster that `removals` belong to.
@@ -98,7 +92,7 @@ pub struct SchedulerSettings {
     pub own_flags: BTreeMap<String, String>,
 }
 
-/// The response to a [`Hello`] from another cluster, since feature level 4.
+/// The response to a [`Hello`] from another cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Claim {
     /// The sender's `Hello`.
@@ -141,7 +135,7 @@ pub(crate) struct Keepalive {
 pub(crate) enum Rejection {
     /// A connection already exists.
     Duplicate,
-    /// The dialer belongs to another ensemble.
+    /// The dialer belongs to another ensemble, or is below the feature level floor.
     Foreign(String),
     /// The dialer's disk is older than its previously reported state, or is a copy.
     RolledBack(String),
@@ -162,9 +156,9 @@ pub(crate) enum Frame {
     Message(Message),
     /// Follows a `Hello`.
     Profile(Profile),
-    /// The sender's public host key. Only for a peer that supports [`Frame::HOST_KEY_LEVEL`].
+    /// The sender's public host key.
     HostKey(String),
-    /// Only for a peer that supports [`Frame::HOST_KEY_LEVEL`].
+    /// The settings of the sender's scheduler.
     Settings(Arc<SchedulerSettings>),
     /// The state of the sender.
     Pulse(Keepalive),
@@ -366,12 +360,6 @@ impl From<RejectionV1<'_>> for Rejection {
 }
 
 impl Frame {
-    /// The feature level that introduced [`Frame::HostKey`] and [`Frame::Settings`].
-    pub(crate) const HOST_KEY_LEVEL: u32 = 6;
-
-    /// The feature level that introduced [`SchedulerSettings::own_flags`].
-    pub(crate) const OWN_FLAGS_LEVEL: u32 = 7;
-
     fn settings(url: &str, flags: Vec<(String, String)>, own: Vec<(String, String)>) -> Self {
         Self::Settings(Arc::new(SchedulerSettings {
             url: printable(url),

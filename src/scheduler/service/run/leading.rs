@@ -4,6 +4,7 @@ use super::{Loop, RunError};
 use crate::port::LogPort;
 use async_channel::Sender;
 use aurora_base::clock::{self, Instant};
+use aurora_base::version::FEATURE_LEVEL_FLOOR;
 use aurora_engine::view::Lifecycle;
 use aurora_net::rt;
 use aurora_replog::Ballot;
@@ -58,6 +59,11 @@ impl<L: LogPort> Loop<L> {
         if let Some(level) = self.outdated {
             return Err(RunError::Outdated(level));
         }
+        // The engine writes whatever the floor allows. At a lower level, snapshots would silently omit some of it.
+        assert!(
+            self.log.feature_level() >= FEATURE_LEVEL_FLOOR,
+            "the log reaches the floor before it announces a term"
+        );
         if self.term.is_some() {
             self.step_down();
         }

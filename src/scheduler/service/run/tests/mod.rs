@@ -168,7 +168,7 @@ fn bench_with(max_leading: Duration, agents_key: Option<AgentsKey>) -> Harness {
     let others = Arc::default();
     let handovers = Arc::default();
     let stands_aside = Arc::default();
-    let level = Arc::new(AtomicU32::new(1));
+    let level = Arc::new(AtomicU32::new(version::FEATURE_LEVEL_FLOOR));
     let leader = Arc::default();
     let (log, log_events) = bounded(1_000);
     let (driver, driver_events) = bounded(1_000);
@@ -477,7 +477,7 @@ fn announcement(term: u64, version: u64) -> LogEvent {
         position: Position(version),
         ballot: Ballot::ZERO,
         ticket: None,
-        payload: encode(&record, 1).into(),
+        payload: encode(&record, version::FEATURE_LEVEL_FLOOR).into(),
     }
 }
 
@@ -665,30 +665,18 @@ fn entries_use_the_logs_level_and_newer_log_is_not_led() {
 }
 
 #[test]
-fn raised_level_applies_to_the_next_command_and_to_the_published_tables() {
+fn raised_level_applies_to_the_published_tables() {
     rt::block_on(async {
         let bench = bench();
         let (handle, ballot) = (&bench.handle, bench.ballot);
         bench.log.send(LogEvent::Leading { ballot }).await.unwrap();
         until(handle, |_| handle.is_ready()).await;
-        bench.level.store(2, Ordering::Relaxed);
+        assert_eq!(handle.tables().level(), version::FEATURE_LEVEL_FLOOR);
+        let level = version::feature_level();
+        bench.level.store(level, Ordering::Relaxed);
         let voting = LogEvent::Status(ReplicaStatus::Voting);
         bench.log.send(voting).await.unwrap();
-        until(handle, |_| handle.tables().level() == 2).await;
-
-        bench.level.store(3, Ordering::Relaxed);
-        let secret = aurora_storage::secrets::StoredSecret {
-            id: aurora_storage::secrets::SecretId::new("role", "prod", "db"),
-            version: 1,
-            sealed: vec![0; 300],
-            at: Default::default(),
-            user: "u".into(),
-        };
-        let set = aurora_engine::command::SecretCommand::Set(Arc::new(secret));
-        let reply = soon(handle.submit(None, Command::Secret(set)))
-            .await
-            .unwrap();
-        assert_eq!(reply.code, ReplyCode::Ok, "{reply:?}");
+        until(handle, |_| handle.tables().level() == level).await;
     });
 }
 
@@ -705,7 +693,7 @@ fn read_of_an_idle_lone_scheduler_sees_a_raised_level() {
                 log.send(LogEvent::ReadReady { token }).await.unwrap();
             }
         });
-        for level in 2..=version::feature_level() {
+        for level in version::FEATURE_LEVEL_FLOOR..=version::feature_level() {
             bench.level.store(level, Ordering::Relaxed);
             assert_eq!(soon(handle.read()).await.unwrap().level(), level);
         }
