@@ -2,7 +2,10 @@
 //!
 //! A backup with bundles consists of a magic string, then a header frame (name and size) and the content of each
 //! bundle, then an empty frame, then a regular backup. The tables come last, so that a truncated file is always
-//! rejected. In a [wrapped](crate::wrap) backup, the tables take the place of the last bundle.
+//! rejected.
+//!
+//! *Wrapped* backups, which releases 0.7.0 to 0.9.0 sent for a plain `GET /backup`, are only read. Their tables take
+//! the place of the last bundle, marked by a third field in its header, and a placeholder with blank tables follows.
 
 use aurora_base::frame;
 use aurora_base::sha256::Sha256;
@@ -93,7 +96,7 @@ impl Archive {
         }
     }
 
-    /// Returns the part of a wrapped backup that older releases take for the tables.
+    /// Returns the placeholder of a wrapped backup.
     pub(crate) fn placeholder(&self) -> io::Result<Option<Take<&File>>> {
         if self.wrapped_tables.is_none() {
             return Ok(None);
@@ -140,17 +143,8 @@ impl Archive {
 
 /// Returns the bytes that precede a bundle's content.
 pub fn bundle_header(id: &BundleId, size: u64, is_first: bool) -> Vec<u8> {
-    entry_header(&encode(&(id, size)), is_first)
-}
-
-/// Returns the bytes that precede wrapped tables. Older releases ignore the last field, and see a bundle.
-pub(crate) fn tables_header(id: &BundleId, size: u64, is_first: bool) -> Vec<u8> {
-    entry_header(&encode(&(id, size, true)), is_first)
-}
-
-fn entry_header(fields: &[u8], is_first: bool) -> Vec<u8> {
     let mut bytes = if is_first { MAGIC.to_vec() } else { Vec::new() };
-    frame::encode(fields, &mut bytes);
+    frame::encode(&encode(&(id, size)), &mut bytes);
     bytes
 }
 

@@ -6,12 +6,10 @@
 mod archive;
 mod load;
 mod references;
-mod wrap;
 
 pub use archive::{Archive, Entry, bundle_header, section_end};
 pub use load::{LoadError, Verified, lacking_files, load, summarize, verify};
 pub use references::{FilesByJob, References, by_job, needed_files, referenced_by};
-pub use wrap::{WRAPPED_LEVEL_MIN, wrap};
 
 use aurora_base::rng::Rng;
 

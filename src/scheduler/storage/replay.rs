@@ -212,7 +212,7 @@ mod tests {
     use std::sync::Arc;
 
     fn encode(record: &Record) -> Vec<u8> {
-        crate::stored::encode(record, 2)
+        crate::stored::encode(record, aurora_base::version::feature_level())
     }
 
     /// Encodes a `SetLeader` change. `mark` distinguishes it from others with the same term and version.

@@ -25,9 +25,9 @@ pub(super) async fn download(request: Request<Shared>) -> tide::Result {
         Ok(tables) => tables,
         Err(error) => return Ok(fail(&request, DOWNLOAD, 503, error.to_string()).await),
     };
-    // Clients before 0.7.0 may need a wrapped backup but do not identify themselves, so later ones send `wrap=false`.
-    let is_client_old = path::query(&request, "wrap").as_deref() != Some("false");
-    let export = match source.backups.export(tables, is_client_old).await {
+    // A script would replace a complete backup with an incomplete one. The client checks for that, and sends this.
+    let allows_incomplete = path::query(&request, "wrap").as_deref() == Some("false");
+    let export = match source.backups.export(tables, allows_incomplete).await {
         Ok(export) => export,
         Err(error) => return Ok(fail(&request, DOWNLOAD, 409, error.to_string()).await),
     };

@@ -1,9 +1,10 @@
 //! Backup and restore, with upstream's multi-step procedure and with the single command.
 
 use super::failover::Ensemble;
+use super::forward::succeed;
 use aurora_harness::job;
 use aurora_harness::job::{Outcome, create, id_of, job_of, status_of};
-use aurora_harness::world::{AURORA, World, text, wait};
+use aurora_harness::world::{AURORA, World, exchange, text, wait};
 use aurora_thrift::api::ScheduleStatus;
 use aurora_thrift::service::Request;
 use std::collections::BTreeSet;
@@ -395,6 +396,54 @@ fn backup_restores_with_different_names_and_addresses() {
     let host = after.assigned_task.as_ref().unwrap().slave_host.clone();
     assert_eq!(host.as_deref(), Some("new-agent.invalid"));
     drop(scheduler);
+}
+
+#[test]
+fn wrapped_backup_restores_whole_and_plain_download_is_never_incomplete() {
+    let mut world = World::new("backup-wrapped");
+    world.flags = vec![format!("-backup_dir={}", world.path("backups").display())];
+    world.start_scheduler();
+    world.wait_for_leader();
+    let wrapped = aurora_testkit::repository().join("tests/fixtures/backup_wrapped.bin");
+    let mut restore = world.client_command(&["backup", "restore", "--yes"]);
+    let restoring = std::thread::spawn(move || succeed(restore.arg(wrapped)));
+    world.join_scheduler();
+    world.start_scheduler();
+    restoring.join().unwrap();
+    world.wait_for_leader();
+    let quota = succeed(&mut world.client_command(&["quota", "get", "local/www"]));
+    assert!(quota.contains("700 MB"), "{quota}");
+
+    let download = |world: &World| {
+        let request = b"GET /backup HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n";
+        exchange(world.http_port, request).unwrap()
+    };
+    let (status, _, body) = download(&world);
+    assert_eq!(status, 200);
+    let saved = world.path("saved");
+    fs::write(&saved, body).unwrap();
+    let verified = succeed(world.client_command(&["backup", "verify"]).arg(&saved));
+    assert!(
+        verified.contains(", 2 task(s), 1 Files upload(s)"),
+        "{verified}"
+    );
+
+    world.kill_scheduler();
+    fs::remove_dir_all(world.path("db/files")).unwrap();
+    fs::remove_dir_all(world.path("backups")).unwrap();
+    world.start_scheduler();
+    world.wait_for_leader();
+    let (status, _, body) = download(&world);
+    let message = String::from_utf8_lossy(&body);
+    assert!(
+        status == 409 && message.contains("www/prod/web"),
+        "{message}"
+    );
+    // The remedy of the message.
+    let incomplete = world.path("incomplete");
+    let mut save = world.client_command(&["backup", "save"]);
+    let output = text(&save.arg(&incomplete).output().unwrap());
+    assert!(incomplete.exists(), "{output}");
 }
 
 #[test]

@@ -89,6 +89,31 @@ fn backup_round_trips() {
     assert_eq!(roles(&directory.load(name).unwrap().tables), ["c"]);
 }
 
+/// Release 0.9.0 sent this for a plain `GET /backup`.
+#[test]
+fn wrapped_backup_is_loaded_whole_and_its_corruption_is_detected() {
+    let bytes = include_bytes!("../../../../tests/fixtures/backup_wrapped.bin");
+    let scratch = Scratch::new();
+    let path = scratch.0.path().join("wrapped");
+    fs::write(&path, bytes).unwrap();
+    let verified = aurora_backup::verify(&path).unwrap();
+    assert_eq!((verified.header.tasks, verified.bundle_count), (2, 1));
+    let tables = aurora_backup::load(&path).unwrap().tables;
+    assert_eq!(tables.task_count(), 2);
+    assert_eq!(tables.quota("www").unwrap().disk_mb, 700);
+    assert_eq!(aurora_backup::referenced_by(&tables).len(), 1);
+    assert!(aurora_backup::lacking_files(&path).unwrap().is_empty());
+
+    for at in (0..bytes.len()).rev().step_by(17) {
+        let mut flipped = *bytes;
+        flipped[at] ^= 1;
+        for corrupt in [&flipped, &bytes[..at]] {
+            fs::write(&path, corrupt).unwrap();
+            assert!(aurora_backup::verify(&path).is_err(), "byte {at}");
+        }
+    }
+}
+
 #[test]
 fn pruning_removes_only_old_backups_and_temporary_files() {
     let scratch = Scratch::new();

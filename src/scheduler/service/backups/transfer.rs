@@ -5,8 +5,7 @@ use super::directory::{create, discard};
 use crate::bundles::store::{Reader, SYNC_BYTES, Store, check_space};
 use crate::bundles::{BundleError, BundleId, references};
 use aurora_backup::{
-    FilesByJob, LoadError, UPLOAD_PREFIX, WRAPPED_LEVEL_MIN, bundle_header, needed_files,
-    section_end, verify, wrap,
+    FilesByJob, LoadError, UPLOAD_PREFIX, bundle_header, needed_files, section_end, verify,
 };
 use aurora_base::clock;
 use aurora_net::http1::Upload;
@@ -45,8 +44,8 @@ pub enum UploadError {
 /// A backup that lacks uploads, requested by a client that would take it for complete.
 #[derive(Debug, Error)]
 #[error(
-    "the schedulers have lost uploaded files of {} job(s), such as {}. Run 'aurora deploy' for them, or upgrade this \
-     client to 0.7.0 or later, which saves an incomplete backup",
+    "the schedulers have lost uploaded files of {} job(s), such as {}. Run 'aurora deploy' for them, or save an \
+     incomplete backup with 'aurora backup save'",
     .0.len(),
     .0.keys().next().map(ToString::to_string).unwrap_or_default()
 )]
@@ -98,23 +97,20 @@ impl Export {
 }
 
 impl Backups {
-    /// Starts a backup of `tables` with their bundles, for a client. An old client may need it [wrapped](wrap).
+    /// Starts a backup of `tables` with their bundles, for a client.
     ///
     /// # Errors
     ///
-    /// A wrapped backup would be incomplete.
+    /// A job could not start after a restore, and `allows_incomplete` is not set.
     pub async fn export(
         &self,
         tables: Arc<Tables>,
-        is_client_old: bool,
+        allows_incomplete: bool,
     ) -> Result<Export, IncompleteError> {
-        let is_wrapped = is_client_old && tables.level() >= WRAPPED_LEVEL_MIN;
         let (mut pending, mut missing_count) = (Vec::new(), 0);
         if let Some(bundles) = &self.bundles {
             let missing = bundles.fetch_all(&tables).await;
-            // An old client cannot detect that a wrapped backup lacks bundles,
-            // and would overwrite a complete one with it.
-            if is_wrapped && !missing.is_empty() {
+            if !allows_incomplete && !missing.is_empty() {
                 let lacking = needed_files(&tables, |id| missing.contains_key(id));
                 if !lacking.is_empty() {
                     return Err(IncompleteError(lacking));
@@ -125,13 +121,8 @@ impl Backups {
             missing_count = missing.len();
         }
         let header = Header::of(&tables, &self.options.cluster, clock::wall());
-        let has_bundles = !pending.is_empty();
-        let rest: Box<dyn Iterator<Item = Vec<u8>> + Send> = if is_wrapped {
-            Box::new(rt::unblock(move || wrap(header, tables, has_bundles)).await)
-        } else {
-            let end = has_bundles.then(section_end);
-            Box::new(end.into_iter().chain(Encoder::new(header, tables)))
-        };
+        let end = (!pending.is_empty()).then(section_end);
+        let rest = Box::new(end.into_iter().chain(Encoder::new(header, tables)));
         Ok(Export {
             missing_count,
             store: self.bundles.as_ref().map(|it| Arc::clone(it.store())),

@@ -94,9 +94,10 @@ fn verified(bytes: &[u8]) -> Result<BackupSummary, BackupError> {
     decoder.finish_summary()
 }
 
-/// Encodes the entire contents of the tables.
-fn content(tables: &Tables) -> Vec<u8> {
-    encoded(tables)
+/// Returns the entire contents of the tables.
+fn contents(tables: &Tables) -> Vec<stored::Chunk> {
+    let mut snapshot = Snapshot::new(Arc::new(tables.clone()), 0);
+    std::iter::from_fn(|| snapshot.next_chunk()).collect()
 }
 
 #[test]
@@ -110,7 +111,7 @@ fn backup_round_trips_with_any_input_size() {
         }
         let backup = decoder.finish().unwrap();
         assert_eq!(backup.header, header(&tables));
-        assert_eq!(content(&backup.tables), content(&tables));
+        assert_eq!(contents(&backup.tables), contents(&tables));
         assert_eq!(backup.tables.version(), 77);
     }
     let looked = verified(&bytes).unwrap();
@@ -144,7 +145,7 @@ fn multi_chunk_backup_round_trips() {
     assert!(longest < 4 << 20, "{longest}");
     let backup = decoded(&portions.concat()).unwrap();
     assert_eq!(backup.tables.task_count(), 2_109);
-    assert_eq!(content(&backup.tables), content(&tables));
+    assert_eq!(contents(&backup.tables), contents(&tables));
 }
 
 #[test]
@@ -163,20 +164,25 @@ fn version_1_is_frozen() {
     assert_eq!(tables.quota("role").unwrap().ram_mb, 1_024);
     assert!(tables.framework_id().is_some());
     assert_eq!(tables.host("host").unwrap().mode, MaintenanceMode::Drained);
-    // Re-encoding produces the same bytes.
-    let again = Encoder::new(backup.header.clone(), Arc::new(backup.tables));
-    assert_eq!(again.flatten().collect::<Vec<u8>>(), golden);
+    assert_eq!(contents(tables), contents(&small()));
+    // The next backup of these tables is at the floor, and loses nothing.
+    assert_eq!(tables.level(), version::FEATURE_LEVEL_FLOOR);
+    let again = decoded(&encoded(tables)).unwrap();
+    assert_eq!(contents(&again.tables), contents(tables));
+    // Its magic bytes and header are the same.
+    let mut parts = Encoder::new(backup.header.clone(), Arc::new(backup.tables));
+    assert!(golden.starts_with(&parts.next().unwrap()));
 }
 
 #[test]
 fn backup_keeps_the_level_of_its_tables() {
-    for level in [1, 2] {
+    for level in version::FEATURE_LEVEL_FLOOR..=version::feature_level() {
         let mut tables = small();
         tables.apply(&Op::SetAgentKey("ab12".into())).unwrap();
         tables.set_level(level);
         let read = decoded(&encoded(&tables)).unwrap().tables;
         assert_eq!((read.level(), read.agent_key()), (level, Some("ab12")));
-        assert_eq!(content(&read), content(&tables));
+        assert_eq!(contents(&read), contents(&tables));
     }
 }
 

@@ -314,7 +314,10 @@ mod tests {
         let (mut replay, mut chunks) = (Replay::default(), 0);
         while let Some(chunk) = snapshot.next_chunk() {
             replay
-                .entry(&stored::encode(&Record::Snapshot(chunk), 3))
+                .entry(&stored::encode(
+                    &Record::Snapshot(chunk),
+                    aurora_base::version::feature_level(),
+                ))
                 .unwrap();
             chunks += 1;
         }

@@ -4,7 +4,7 @@
 //!
 //! | level | rest of the record |
 //! |---|---|
-//! | 1 | format version 1: postcard, with the frozen types in `v1` |
+//! | 1 | format version 1: postcard, with the frozen types in `v1`; only read |
 //! | 2 and up | format version 2: a [`Record`] in the [`tagged`](aurora_base::tagged) encoding |
 //!
 //! A new field or table raises the level, not the format version. A record above this binary's level is rejected.
@@ -99,18 +99,12 @@ pub enum StoredError {
 ///
 /// # Panics
 ///
-/// If `level` is 1 and the record has an operation that version 1 lacks.
+/// If `level` is 1, whose format is only read.
 pub fn encode(record: &Record, level: u32) -> Vec<u8> {
-    let level = level.clamp(1, LEVEL_MAX);
-    let mut prefix = vec![u8::try_from(level - 1).unwrap_or(0)];
-    let payload = match level {
-        1 => {
-            postcard::to_extend(&v1::encode(record), &mut prefix)
-                .expect("encoding plain data cannot fail");
-            prefix
-        }
-        _ => Encoder::stored(prefix, level).finish(record),
-    };
+    assert!(level > 1, "format version 1 is only read");
+    let level = level.min(LEVEL_MAX);
+    let prefix = vec![u8::try_from(level - 1).unwrap_or(0)];
+    let payload = Encoder::stored(prefix, level).finish(record);
     let mut bytes = Vec::with_capacity(frame::HEADER_BYTES + payload.len());
     frame::encode(&payload, &mut bytes);
     bytes

@@ -746,8 +746,9 @@ impl Tables {
         self.agent_key.as_deref()
     }
 
-    /// Returns the feature level of the log or backup that these tables come from.
+    /// Returns the feature level of the log or backup that these tables come from, but at least the floor, which can
+    /// store everything that lower levels can.
     pub fn level(&self) -> u32 {
-        self.level.max(1)
+        self.level.max(aurora_base::version::FEATURE_LEVEL_FLOOR)
     }
 }

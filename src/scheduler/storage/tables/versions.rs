@@ -84,8 +84,8 @@ impl Tables {
         own.replaced_data.iter().filter(is_in_application).collect()
     }
 
-    /// Returns the message of a version's deploy. Below feature level 8, the message is kept only as long as the
-    /// version's update.
+    /// Returns the message of a version's deploy. A version from before feature level 8 has it only as long as its
+    /// update is kept.
     pub fn version_message<'a>(&'a self, version: &'a JobVersion) -> Option<&'a str> {
         if version.message.is_some() || version.reverts_to != 0 {
             return version.message.as_deref();

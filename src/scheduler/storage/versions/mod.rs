@@ -296,7 +296,7 @@ impl JobRecord {
         Some([job.role(), job.environment(), &self.application()?.name])
     }
 
-    /// Returns when a batch job has last succeeded. Below feature level 8, the result is only a lower bound.
+    /// Returns when a batch job has last succeeded. For runs before feature level 8, it is only a lower bound.
     pub fn last_success(&self) -> Option<Timestamp> {
         let application = self.application()?;
         let good = self.versions.iter().filter(|it| it.is_good);

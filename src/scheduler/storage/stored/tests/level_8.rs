@@ -28,20 +28,16 @@ fn data_links_and_disposable_paths_need_the_level() {
 }
 
 #[test]
-fn failed_maintenance_is_a_fault_below_the_level() {
+fn failed_maintenance_needs_the_level() {
     let record = aurora_model::BackupRecord {
         maintenance_fault: Some(aurora_model::BackupFault::Locked),
         ..Default::default()
     };
-    for level in [7, 8] {
-        let record = record.for_level(level);
-        assert_eq!(record.fault.is_some(), level == 7);
-        let state = crate::ClusterBackup {
-            record,
-            ..Default::default()
-        };
-        assert_eq!(required_level(&[Op::SetClusterBackup(state.into())]), level);
-    }
+    let state = crate::ClusterBackup {
+        record,
+        ..Default::default()
+    };
+    assert_eq!(required_level(&[Op::SetClusterBackup(state.into())]), 8);
 }
 
 #[test]

@@ -483,52 +483,58 @@ fn records_v2() -> Vec<Record> {
     [records(), vec![batch(added)]].concat()
 }
 
-/// Returns every record with the level at which to encode it.
-fn all_versions() -> impl Iterator<Item = (Record, u32)> {
-    let v1 = records().into_iter().map(|it| (it, 1));
-    let v2 = records_v2().into_iter().map(|it| (it, 2));
-    let level_3 = level_3::records().into_iter().map(|it| (it, 3));
-    let level_4 = level_4::records().into_iter().map(|it| (it, 4));
-    let level_5 = level_5::records().into_iter().map(|it| (it, 5));
-    let level_6 = level_6::records().into_iter().map(|it| (it, 6));
-    let level_7 = level_7::records().into_iter().map(|it| (it, 7));
-    v1.chain(v2)
-        .chain(level_3)
-        .chain(level_4)
-        .chain(level_5)
-        .chain(level_6)
-        .chain(level_7)
+/// Returns every record of the fixtures with its level and its stored bytes.
+fn all_versions() -> Vec<(Record, u32, Vec<u8>)> {
+    macro_rules! fixture {
+        ($name:literal) => {
+            include_str!(concat!("../../../../../tests/fixtures/", $name, ".hex"))
+        };
+    }
+    let mut all = Vec::new();
+    for (level, records, fixture) in [
+        (1, records(), fixture!("stored_v1")),
+        (2, records_v2(), fixture!("stored_v2")),
+        (3, level_3::records(), fixture!("stored_level_3")),
+        (4, level_4::records(), fixture!("stored_level_4")),
+        (5, level_5::records(), fixture!("stored_level_5")),
+        (6, level_6::records(), fixture!("stored_level_6")),
+        (7, level_7::records(), fixture!("stored_level_7")),
+    ] {
+        assert_eq!(fixture.lines().count(), records.len(), "level {level}");
+        let stored = records.into_iter().zip(fixture.lines());
+        all.extend(stored.map(|(record, line)| (record, level, hex::decode(line).unwrap())));
+    }
+    all
 }
 
 #[test]
 fn stored_bytes_are_frozen() {
-    let v1 = include_str!("../../../../../tests/fixtures/stored_v1.hex");
-    let v2 = include_str!("../../../../../tests/fixtures/stored_v2.hex");
-    let level_3 = include_str!("../../../../../tests/fixtures/stored_level_3.hex");
-    let level_4 = include_str!("../../../../../tests/fixtures/stored_level_4.hex");
-    let level_5 = include_str!("../../../../../tests/fixtures/stored_level_5.hex");
-    let level_6 = include_str!("../../../../../tests/fixtures/stored_level_6.hex");
-    let level_7 = include_str!("../../../../../tests/fixtures/stored_level_7.hex");
-    let mut lines = [v1, v2, level_3, level_4, level_5, level_6, level_7]
-        .into_iter()
-        .flat_map(str::lines);
-    for (record, level) in all_versions() {
-        let golden = lines.next().unwrap_or_default();
-        assert_eq!(hex::encode(encode(&record, level)), golden, "level {level}");
-        let bytes = hex::decode(golden).unwrap();
+    for (record, level, bytes) in all_versions() {
+        if level > 1 {
+            let encoded = hex::encode(encode(&record, level));
+            assert_eq!(encoded, hex::encode(&bytes), "level {level}");
+        }
         let interned = decode_with(&bytes, &mut Interner::default());
         assert_eq!(interned.as_ref(), Ok(&record));
         assert_eq!(decode(&bytes), Ok(record));
     }
-    assert_eq!(lines.next(), None);
+}
+
+#[test]
+fn floor_stores_the_records_of_every_lower_level() {
+    for (record, ..) in all_versions() {
+        let raised = encode(&record, version::FEATURE_LEVEL_FLOOR);
+        assert_eq!(decode(&raised), Ok(record));
+    }
 }
 
 #[test]
 fn version_1_stores_agent_key_as_framework_id() {
+    // A batch without pooled values, whose one operation is `SetFrameworkId`.
+    let mut bytes = Vec::new();
+    frame::encode(b"\0\0\0\x01\0\0\x01\x09\x0bagents-ab12", &mut bytes);
     let key = batch(vec![Op::SetAgentKey("ab12".into())]);
-    let id = batch(vec![Op::SetFrameworkId("agents-ab12".into())]);
-    assert_eq!(encode(&key, 1), encode(&id, 1));
-    assert_eq!(decode(&encode(&id, 1)), Ok(key));
+    assert_eq!(decode(&bytes), Ok(key));
 }
 
 #[test]
@@ -536,7 +542,7 @@ fn required_level_follows_the_operations() {
     assert_eq!(required_level(&task_ops()), 1);
     let host = "host".to_owned();
     let removal = [Op::RemoveHost { host }];
-    assert_eq!(required_level(&removal), Op::REMOVE_HOST_LEVEL);
+    assert_eq!(required_level(&removal), 2);
 }
 
 #[test]
@@ -546,17 +552,14 @@ fn equal_strings_and_configurations_are_written_once() {
         tasks: vec![(0, TaskId::new("t"))],
         event: event(ScheduleStatus::Pending),
     };
-    for (level, bytes_per_repeat) in [(1, 15), (2, 21)] {
-        let size = |ops| encode(&batch(ops), level).len();
-        let repeat = size(vec![add(), add(), add()]) - size(vec![add(), add()]);
-        assert_eq!(repeat, bytes_per_repeat);
-    }
+    let size = |ops| encode(&batch(ops), version::feature_level()).len();
+    let repeat = size(vec![add(), add(), add()]) - size(vec![add(), add()]);
+    assert_eq!(repeat, 21);
 }
 
 #[test]
 fn truncated_and_padded_records_are_rejected() {
-    for (record, level) in all_versions() {
-        let bytes = encode(&record, level);
+    for (.., bytes) in all_versions() {
         for cut in 0..bytes.len() {
             assert!(decode(&bytes[..cut]).is_err());
         }
@@ -581,8 +584,7 @@ fn record_above_the_known_level_is_rejected() {
 fn corrupt_payload_with_valid_checksum_never_panics() {
     let mut rng = Rng::from_seed(9);
     let cases = aurora_testkit::by_effort(500, 5_000, 50_000);
-    for (record, level) in all_versions() {
-        let bytes = encode(&record, level);
+    for (.., bytes) in all_versions() {
         let payload = &bytes[frame::HEADER_BYTES..];
         for _ in 0..cases {
             let mut bad = payload.to_vec();
@@ -595,10 +597,7 @@ fn corrupt_payload_with_valid_checksum_never_panics() {
             frame::encode(&bad, &mut framed);
             if let Ok(changed) = decode(&framed) {
                 // A corrupt level or field number can yield a field that encoding at the record's level would omit.
-                let level = match level_of(&bad) {
-                    1 => 1,
-                    _ => version::feature_level(),
-                };
+                let level = version::feature_level();
                 assert_eq!(decode(&encode(&changed, level)), Ok(changed));
             }
         }

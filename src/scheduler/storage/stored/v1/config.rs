@@ -7,27 +7,19 @@ use aurora_model::{
     JobKey, Metadata, MilliCpus, PartitionPolicy, Resources, SlaPolicy, TaskConfig, Volume,
     VolumeMode,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct JobKeyV1(pub String, pub String, pub String);
 
 impl JobKeyV1 {
-    pub(super) fn of(key: &JobKey) -> Self {
-        Self(
-            key.role().into(),
-            key.environment().into(),
-            key.name().into(),
-        )
-    }
-
     pub(super) fn into_model(self) -> Result<JobKey, StoredError> {
         let key = JobKey::new(&self.0, &self.1, &self.2);
         key.map_err(|error| invalid("job key", error))
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct ResourcesV1 {
     milli_cpus: i64,
     ram_mb: i64,
@@ -37,16 +29,6 @@ pub(super) struct ResourcesV1 {
 }
 
 impl ResourcesV1 {
-    pub(super) fn of(r: &Resources) -> Self {
-        Self {
-            milli_cpus: r.cpus.0,
-            ram_mb: r.ram_mb,
-            disk_mb: r.disk_mb,
-            ports: r.ports,
-            gpus: r.gpus,
-        }
-    }
-
     pub(super) fn into_model(self) -> Resources {
         Resources {
             cpus: MilliCpus(self.milli_cpus),
@@ -58,13 +40,13 @@ impl ResourcesV1 {
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 enum ConstraintV1 {
     Limit(String, i32),
     Value(String, bool, Vec<String>),
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 struct FetcherUriV1 {
     value: String,
     extract: Option<bool>,
@@ -72,39 +54,39 @@ struct FetcherUriV1 {
     output_file: Option<String>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 struct ExecutorV1 {
     name: Option<String>,
     data: Option<String>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) enum SlaPolicyV1 {
     Coordinator(String, String),
     Count(i64, i64),
     Percentage(i64, i64),
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 enum ImageV1 {
     Appc(String, String),
     Docker(String, String),
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 struct VolumeV1 {
     container_path: String,
     host_path: String,
     read_write: bool,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 enum ContainerV1 {
     Docker(String, Vec<(String, String)>),
     Mesos(Option<ImageV1>, Vec<VolumeV1>),
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct TaskConfigV1 {
     job: JobKeyV1,
     owner: Option<String>,
@@ -128,34 +110,6 @@ pub(super) struct TaskConfigV1 {
 }
 
 impl TaskConfigV1 {
-    pub(super) fn of(c: &TaskConfig) -> Self {
-        let pair = |a: &String, b: &String| (a.clone(), b.clone());
-        Self {
-            job: JobKeyV1::of(&c.job),
-            owner: c.owner.clone(),
-            is_service: c.is_service,
-            priority: c.priority,
-            max_task_failures: c.max_task_failures,
-            production: c.production,
-            tier: c.tier.clone(),
-            resources: ResourcesV1::of(&c.resources),
-            port_names: c.port_names.iter().cloned().collect(),
-            names_gpus: c.names_gpus,
-            constraints: c.constraints.iter().map(constraint).collect(),
-            fetcher_uris: c.fetcher_uris.iter().map(fetcher_uri).collect(),
-            task_links: c.task_links.iter().map(|(k, v)| pair(k, v)).collect(),
-            contact_email: c.contact_email.clone(),
-            executor: c.executor.as_ref().map(|e| ExecutorV1 {
-                name: e.name.clone(),
-                data: e.data.clone(),
-            }),
-            metadata: c.metadata.iter().map(|m| pair(&m.key, &m.value)).collect(),
-            partition_policy: c.partition_policy.map(|p| (p.reschedule, p.delay_secs)),
-            sla_policy: c.sla_policy.as_ref().map(SlaPolicyV1::of),
-            container: container(&c.container),
-        }
-    }
-
     pub(super) fn into_model(self) -> Result<TaskConfig, StoredError> {
         let metadata = |(key, value)| Metadata { key, value };
         // Fields that are newer than version 1 stay empty.
@@ -198,15 +152,6 @@ impl TaskConfigV1 {
     }
 }
 
-fn constraint(c: &Constraint) -> ConstraintV1 {
-    match &c.kind {
-        ConstraintKind::Limit(limit) => ConstraintV1::Limit(c.name.clone(), *limit),
-        ConstraintKind::Value { negated, values } => {
-            ConstraintV1::Value(c.name.clone(), *negated, values.iter().cloned().collect())
-        }
-    }
-}
-
 impl ConstraintV1 {
     fn into_model(self) -> Constraint {
         let (name, kind) = match self {
@@ -217,15 +162,6 @@ impl ConstraintV1 {
             }
         };
         Constraint { name, kind }
-    }
-}
-
-fn fetcher_uri(u: &FetcherUri) -> FetcherUriV1 {
-    FetcherUriV1 {
-        value: u.value.clone(),
-        extract: u.extract,
-        cache: u.cache,
-        output_file: u.output_file.clone(),
     }
 }
 
@@ -241,22 +177,6 @@ impl FetcherUriV1 {
 }
 
 impl SlaPolicyV1 {
-    pub(super) fn of(p: &SlaPolicy) -> Self {
-        match p {
-            SlaPolicy::Coordinator { url, status_key } => {
-                Self::Coordinator(url.clone(), status_key.clone())
-            }
-            SlaPolicy::Count {
-                count,
-                duration_secs,
-            } => Self::Count(*count, *duration_secs),
-            SlaPolicy::Percentage {
-                milli_percent,
-                duration_secs,
-            } => Self::Percentage(*milli_percent, *duration_secs),
-        }
-    }
-
     pub(super) fn into_model(self) -> SlaPolicy {
         match self {
             Self::Coordinator(url, status_key) => SlaPolicy::Coordinator { url, status_key },
@@ -268,27 +188,6 @@ impl SlaPolicyV1 {
                 milli_percent,
                 duration_secs,
             },
-        }
-    }
-}
-
-fn container(c: &Container) -> ContainerV1 {
-    match c {
-        Container::Docker { image, parameters } => {
-            let pairs = parameters.iter().map(|p| (p.name.clone(), p.value.clone()));
-            ContainerV1::Docker(image.clone(), pairs.collect())
-        }
-        Container::Mesos { image, volumes } => {
-            let image = image.as_ref().map(|image| match image {
-                Image::Appc { name, image_id } => ImageV1::Appc(name.clone(), image_id.clone()),
-                Image::Docker { name, tag } => ImageV1::Docker(name.clone(), tag.clone()),
-            });
-            let volume = |v: &Volume| VolumeV1 {
-                container_path: v.container_path.clone(),
-                host_path: v.host_path.clone(),
-                read_write: v.mode == VolumeMode::ReadWrite,
-            };
-            ContainerV1::Mesos(image, volumes.iter().map(volume).collect())
         }
     }
 }

@@ -1,16 +1,16 @@
 //! Frozen copies of cron jobs and their runs.
 
 use super::config::JobKeyV1;
-use super::pool::{Reader, Writer, invalid};
+use super::pool::{Reader, invalid};
 use crate::stored::StoredError;
 use aurora_base::clock::Timestamp;
 use aurora_model::{
     CronCollisionPolicy, CronJob, CronOutcome, CronRun, CronTrigger, JobConfiguration,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::sync::Arc;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct CronJobV1 {
     key: JobKeyV1,
     owner: Option<String>,
@@ -24,7 +24,7 @@ pub(super) struct CronJobV1 {
     runs: Vec<CronRunV1>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct CronRunV1 {
     number: u64,
     user: Option<String>,
@@ -33,7 +33,7 @@ pub(super) struct CronRunV1 {
     outcome: OutcomeV1,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 enum OutcomeV1 {
     Cancelled,
     Ended {
@@ -55,26 +55,6 @@ enum OutcomeV1 {
 }
 
 impl CronJobV1 {
-    pub(super) fn of(cron: &CronJob, writer: &mut Writer) -> Self {
-        let job = &cron.job;
-        Self {
-            key: JobKeyV1::of(&job.key),
-            owner: job.owner.clone(),
-            schedule: job.cron_schedule.clone(),
-            collision_policy: match job.cron_collision_policy {
-                CronCollisionPolicy::KillExisting => 0,
-                CronCollisionPolicy::CancelNew => 1,
-                CronCollisionPolicy::RunOverlap => 2,
-            },
-            config: writer.config(&job.task),
-            instances: job.instance_count,
-            zone: cron.zone.to_string(),
-            version: cron.version,
-            cursor_ms: cron.cursor.0,
-            runs: cron.runs.iter().map(CronRunV1::of).collect(),
-        }
-    }
-
     pub(super) fn into_model(self, reader: &Reader) -> Result<CronJob, StoredError> {
         let job = JobConfiguration {
             key: self.key.into_model()?,
@@ -101,41 +81,6 @@ impl CronJobV1 {
 }
 
 impl CronRunV1 {
-    pub(super) fn of(run: &CronRun) -> Self {
-        Self {
-            number: run.number,
-            user: match &run.trigger {
-                CronTrigger::Schedule => None,
-                CronTrigger::User(user) => Some(user.clone()),
-            },
-            at_ms: run.at.0,
-            decided_ms: run.decided.0,
-            outcome: match run.outcome {
-                CronOutcome::Cancelled => OutcomeV1::Cancelled,
-                CronOutcome::Ended {
-                    started,
-                    ended,
-                    failed,
-                } => OutcomeV1::Ended {
-                    started_ms: started.0,
-                    ended_ms: ended.0,
-                    failed,
-                },
-                CronOutcome::Missed { first, count } => OutcomeV1::Missed {
-                    first_ms: first.0,
-                    count,
-                },
-                CronOutcome::Overtaken => OutcomeV1::Overtaken,
-                CronOutcome::Started { at, instances } => OutcomeV1::Started {
-                    at_ms: at.0,
-                    instances,
-                },
-                CronOutcome::Waiting => OutcomeV1::Waiting,
-                CronOutcome::WouldOverlap => OutcomeV1::WouldOverlap,
-            },
-        }
-    }
-
     pub(super) fn into_model(self) -> CronRun {
         CronRun {
             number: self.number,

@@ -3,9 +3,9 @@
 use super::config::SlaPolicyV1;
 use aurora_base::clock::Timestamp;
 use aurora_model::MaintenanceRequest;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct MaintenanceV1 {
     host: String,
     default_policy: SlaPolicyV1,
@@ -14,15 +14,6 @@ pub(super) struct MaintenanceV1 {
 }
 
 impl MaintenanceV1 {
-    pub(super) fn of(request: &MaintenanceRequest) -> Self {
-        Self {
-            host: request.host.clone(),
-            default_policy: SlaPolicyV1::of(&request.default_policy),
-            timeout_secs: request.timeout_secs,
-            created_ms: request.created.0,
-        }
-    }
-
     pub(super) fn into_model(self) -> MaintenanceRequest {
         MaintenanceRequest {
             host: self.host,

@@ -1,7 +1,6 @@
-//! Version 1 of the stored format. Its types are frozen. It is written as long as the log is at feature level 1, so
-//! that an upgrade can be rolled back.
+//! Version 1 of the stored format. Its types are frozen, and are only read.
 //!
-//! Within a record, strings and task configurations are written once and referenced by index, since most ops of a
+//! Within a record, strings and task configurations are stored once and referenced by index, since most ops of a
 //! record repeat them.
 
 mod config;
@@ -11,4 +10,4 @@ mod pool;
 mod record;
 mod update;
 
-pub(super) use record::{decode, encode};
+pub(super) use record::decode;

@@ -3,7 +3,7 @@
 use super::config::{JobKeyV1, ResourcesV1};
 use super::cron::{CronJobV1, CronRunV1};
 use super::maintenance::MaintenanceV1;
-use super::pool::{PoolV1, Reader, Writer, invalid};
+use super::pool::{PoolV1, Reader, invalid};
 use super::update::{ReplyResultV1, UpdateOpV1};
 use crate::op::{Leader, Op};
 use crate::reply::{CachedReply, Reply, ReplyCode};
@@ -11,17 +11,17 @@ use crate::stored::{Chunk, Interner, Record, StoredError};
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged::DecodeError;
 use aurora_model::{
-    AgentId, Attribute, HostAttributes, InstanceId, JobKey, MaintenanceMode, NamedPorts,
-    ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent, TaskId,
+    AgentId, Attribute, HostAttributes, MaintenanceMode, ScheduleStatus, ScheduledTask, TaskEvent,
+    TaskId,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::sync::Arc;
 
 /// Marks a framework ID that is the fingerprint of the agent key.
 const AGENT_KEY_PREFIX: &str = "agents-";
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(in crate::stored) struct RecordV1<'a> {
+#[derive(Debug, Deserialize)]
+struct RecordV1<'a> {
     kind: KindV1,
     #[serde(borrow)]
     pool: PoolV1<'a>,
@@ -29,7 +29,7 @@ pub(in crate::stored) struct RecordV1<'a> {
     ops: Vec<OpV1<'a>>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 enum KindV1 {
     Ops {
         term: u64,
@@ -43,7 +43,7 @@ enum KindV1 {
     },
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 struct EventV1 {
     at_ms: i64,
     status: u8,
@@ -51,7 +51,7 @@ struct EventV1 {
     scheduler: u32,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 struct TaskV1<'a> {
     id: &'a str,
     config: u32,
@@ -67,7 +67,7 @@ struct TaskV1<'a> {
     events: Vec<EventV1>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 struct HostV1 {
     host: String,
     agent: String,
@@ -75,7 +75,7 @@ struct HostV1 {
     mode: u8,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 enum OpV1<'a> {
     AddTasks {
         config: u32,
@@ -142,31 +142,6 @@ enum OpV1<'a> {
     },
 }
 
-pub(in crate::stored) fn encode(record: &Record) -> RecordV1<'_> {
-    let (kind, ops) = match record {
-        Record::Ops { term, version, ops } => {
-            let (term, version) = (*term, *version);
-            (KindV1::Ops { term, version }, ops)
-        }
-        Record::Snapshot(chunk) => (
-            KindV1::Snapshot {
-                version: chunk.version,
-                attempt: chunk.attempt,
-                index: chunk.index,
-                last: chunk.last,
-            },
-            &chunk.ops,
-        ),
-    };
-    let mut writer = Writer::default();
-    let ops = ops.iter().map(|op| writer.op(op)).collect();
-    RecordV1 {
-        kind,
-        pool: writer.pool,
-        ops,
-    }
-}
-
 pub(in crate::stored) fn decode(
     bytes: &[u8],
     interner: Option<&mut Interner>,
@@ -205,118 +180,6 @@ fn convert_all<S, T>(
         all.push(convert(one)?);
     }
     Ok(all)
-}
-
-impl Writer {
-    fn event(&mut self, event: &TaskEvent) -> EventV1 {
-        EventV1 {
-            at_ms: event.at.0,
-            status: event.status as u8,
-            message: self.optional(event.message.as_deref()),
-            scheduler: self.optional(event.scheduler.as_deref()),
-        }
-    }
-
-    fn task<'a>(&mut self, task: &'a ScheduledTask) -> TaskV1<'a> {
-        TaskV1 {
-            id: task.id.as_str(),
-            config: self.config(&task.config),
-            instance: task.instance,
-            status: task.status as u8,
-            failure_count: task.failure_count,
-            times_partitioned: task.times_partitioned,
-            ancestor: task.ancestor.as_ref().map(TaskId::as_str),
-            agent: self.optional(task.agent.as_ref().map(AgentId::as_str)),
-            host: self.optional(task.host.as_deref()),
-            ports: ports_v1(&task.ports),
-            events: task.events.iter().map(|e| self.event(e)).collect(),
-        }
-    }
-
-    fn add_tasks<'a>(
-        &mut self,
-        config: &Arc<TaskConfig>,
-        tasks: &'a [(InstanceId, TaskId)],
-        event: &TaskEvent,
-    ) -> OpV1<'a> {
-        OpV1::AddTasks {
-            config: self.config(config),
-            tasks: tasks.iter().map(|(i, id)| (*i, id.as_str())).collect(),
-            event: self.event(event),
-        }
-    }
-
-    fn op<'a>(&mut self, op: &'a Op) -> OpV1<'a> {
-        match op {
-            Op::AddTasks {
-                config,
-                tasks,
-                event,
-            } => self.add_tasks(config, tasks, event),
-            Op::Assign {
-                task,
-                agent,
-                host,
-                ports,
-                event,
-            } => OpV1::Assign {
-                task: task.as_str(),
-                agent: self.text(agent.as_str()),
-                host: self.text(host),
-                ports: ports_v1(ports),
-                event: self.event(event),
-            },
-            Op::ForgetReplies { before } => OpV1::ForgetAnswers {
-                before_ms: before.0,
-            },
-            Op::NoteCronRun { job, run, cursor } => OpV1::NoteCronRun {
-                job: JobKeyV1::of(job),
-                run: CronRunV1::of(run),
-                cursor_ms: cursor.0,
-            },
-            Op::RemoveCronJob { job } => remove_cron_job(job),
-            Op::RemoveTask { task } => OpV1::RemoveTask {
-                task: task.as_str(),
-            },
-            Op::ReplaceTask {
-                ancestor,
-                task,
-                event,
-            } => OpV1::ReplaceTask {
-                ancestor: ancestor.as_str(),
-                task: task.as_str(),
-                event: self.event(event),
-            },
-            Op::RestoreTask(task) => OpV1::RestoreTask(self.task(task)),
-            Op::SetReply { request, response } => reply_v1(request, response),
-            Op::SetCronJob(job) => OpV1::SetCronJob(CronJobV1::of(job, self)),
-            Op::SetFrameworkId(id) => OpV1::SetFrameworkId(id.clone()),
-            Op::SetHost(host) => OpV1::SetHost(host_v1(host)),
-            Op::SetQuota { role, quota } => OpV1::SetQuota {
-                role: role.clone(),
-                quota: ResourcesV1::of(quota),
-            },
-            Op::SetStatus {
-                task,
-                event,
-                failed,
-            } => OpV1::SetStatus {
-                task: task.as_str(),
-                event: self.event(event),
-                failed: *failed,
-            },
-            Op::SetLeader(leader) => OpV1::SetLeader {
-                term: leader.term,
-                http: leader.http.clone(),
-                agents: leader.agents.clone(),
-            },
-            Op::RemoveMaintenance { host } => OpV1::RemoveMaintenance { host: host.clone() },
-            Op::SetMaintenance(request) => OpV1::SetMaintenance(MaintenanceV1::of(request)),
-            Op::Update(op) => OpV1::Update(self.update_op(op)),
-            Op::SetAgentKey(key) => OpV1::SetFrameworkId(format!("{AGENT_KEY_PREFIX}{key}")),
-            newer => panic!("{newer:?} needs a feature level above 1"),
-        }
-    }
 }
 
 impl Reader {
@@ -445,11 +308,6 @@ impl Reader {
     }
 }
 
-fn remove_cron_job(job: &JobKey) -> OpV1<'static> {
-    let job = JobKeyV1::of(job);
-    OpV1::RemoveCronJob { job }
-}
-
 fn framework_id(id: String) -> Op {
     match id.strip_prefix(AGENT_KEY_PREFIX) {
         Some(fingerprint) => Op::SetAgentKey(fingerprint.to_owned()),
@@ -463,21 +321,6 @@ fn note_cron_run(job: JobKeyV1, run: CronRunV1, cursor_ms: i64) -> Result<Op, St
         run: run.into_model(),
         cursor: Timestamp(cursor_ms),
     })
-}
-
-fn ports_v1(ports: &NamedPorts) -> Vec<(String, u16)> {
-    let port = |(name, port): (&String, &u16)| (name.clone(), *port);
-    ports.iter().map(port).collect()
-}
-
-fn reply_v1(request: &str, response: &CachedReply) -> OpV1<'static> {
-    OpV1::SetAnswer {
-        request: request.to_owned(),
-        at_ms: response.at.0,
-        code: code_number(response.reply.code),
-        messages: response.reply.messages.clone(),
-        result: response.reply.result.as_ref().and_then(ReplyResultV1::of),
-    }
 }
 
 fn reply_model(
@@ -501,15 +344,6 @@ fn status(number: u8) -> Result<ScheduleStatus, StoredError> {
     status.ok_or_else(|| invalid("task state", number))
 }
 
-fn code_number(code: ReplyCode) -> u8 {
-    match code {
-        ReplyCode::Ok => 0,
-        ReplyCode::InvalidRequest => 1,
-        ReplyCode::JobUpdatingError => 2,
-        ReplyCode::Error => 3,
-    }
-}
-
 fn reply_code(number: u8) -> Result<ReplyCode, StoredError> {
     Ok(match number {
         0 => ReplyCode::Ok,
@@ -518,21 +352,6 @@ fn reply_code(number: u8) -> Result<ReplyCode, StoredError> {
         3 => ReplyCode::Error,
         other => return Err(invalid("reply code", other)),
     })
-}
-
-fn host_v1(host: &HostAttributes) -> HostV1 {
-    let attribute = |a: &Attribute| (a.name.clone(), a.values.iter().cloned().collect());
-    HostV1 {
-        host: host.host.clone(),
-        agent: host.agent.to_string(),
-        attributes: host.attributes.iter().map(attribute).collect(),
-        mode: match host.mode {
-            MaintenanceMode::None => 0,
-            MaintenanceMode::Scheduled => 1,
-            MaintenanceMode::Draining => 2,
-            MaintenanceMode::Drained => 3,
-        },
-    }
 }
 
 fn host_model(host: HostV1) -> Result<HostAttributes, StoredError> {

@@ -1,7 +1,7 @@
 //! Frozen copies of job updates.
 
 use super::config::JobKeyV1;
-use super::pool::{Reader, Writer, invalid};
+use super::pool::{Reader, invalid};
 use crate::reply::ReplyResult;
 use crate::stored::StoredError;
 use crate::updates::UpdateOp;
@@ -10,13 +10,13 @@ use aurora_model::{
     InstanceConfig, InstanceRange, InstanceUpdateEvent, JobUpdate, Metadata, PulseStatus,
     UpdateAction, UpdateEvent, UpdateKey, UpdateSettings, UpdateStatus, UpdateStrategy,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::sync::Arc;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct UpdateKeyV1(JobKeyV1, String);
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct UpdateEventV1 {
     at_ms: i64,
     status: u8,
@@ -24,7 +24,7 @@ pub(super) struct UpdateEventV1 {
     message: u32,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct InstanceEventV1 {
     instance: u32,
     at_ms: i64,
@@ -32,20 +32,20 @@ pub(super) struct InstanceEventV1 {
     message: u32,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 struct InstanceConfigV1 {
     config: u32,
     instances: Vec<(u32, u32)>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 enum StrategyV1 {
     Batch(i32, bool),
     Queue(i32),
     VariableBatch(Vec<i32>, bool),
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 struct SettingsV1 {
     strategy: StrategyV1,
     max_per_instance_failures: i32,
@@ -59,7 +59,7 @@ struct SettingsV1 {
     wait_for_batch_completion: bool,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct UpdateV1 {
     key: UpdateKeyV1,
     user: String,
@@ -69,7 +69,7 @@ pub(super) struct UpdateV1 {
     settings: SettingsV1,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) enum UpdateOpV1 {
     Event {
         key: UpdateKeyV1,
@@ -88,17 +88,13 @@ pub(super) enum UpdateOpV1 {
     },
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) enum ReplyResultV1 {
     Pulse { finished: bool },
     Update(UpdateKeyV1),
 }
 
 impl UpdateKeyV1 {
-    fn of(key: &UpdateKey) -> Self {
-        Self(JobKeyV1::of(&key.job), key.id.to_string())
-    }
-
     fn into_model(self) -> Result<UpdateKey, StoredError> {
         Ok(UpdateKey {
             job: self.0.into_model()?,
@@ -108,17 +104,6 @@ impl UpdateKeyV1 {
 }
 
 impl ReplyResultV1 {
-    pub(super) fn of(result: &ReplyResult) -> Option<Self> {
-        Some(match result {
-            ReplyResult::Pulse(status) => Self::Pulse {
-                finished: *status == PulseStatus::Finished,
-            },
-            ReplyResult::Update(key) => Self::Update(UpdateKeyV1::of(key)),
-            // The undo command is stored only in a later format.
-            ReplyResult::Undo(_) => return None,
-        })
-    }
-
     pub(super) fn into_model(self) -> Result<ReplyResult, StoredError> {
         Ok(match self {
             Self::Pulse { finished: true } => ReplyResult::Pulse(PulseStatus::Finished),
@@ -126,10 +111,6 @@ impl ReplyResultV1 {
             Self::Update(key) => ReplyResult::Update(key.into_model()?),
         })
     }
-}
-
-fn ranges_v1(ranges: &[InstanceRange]) -> Vec<(u32, u32)> {
-    ranges.iter().map(|r| (r.first, r.last)).collect()
 }
 
 fn ranges_model(ranges: Vec<(u32, u32)>) -> Result<Vec<InstanceRange>, StoredError> {
@@ -144,31 +125,6 @@ fn ranges_model(ranges: Vec<(u32, u32)>) -> Result<Vec<InstanceRange>, StoredErr
 }
 
 impl SettingsV1 {
-    fn of(settings: &UpdateSettings) -> Self {
-        Self {
-            strategy: match &settings.strategy {
-                UpdateStrategy::Batch {
-                    group_size,
-                    autopause,
-                } => StrategyV1::Batch(*group_size, *autopause),
-                UpdateStrategy::Queue { group_size } => StrategyV1::Queue(*group_size),
-                UpdateStrategy::VariableBatch {
-                    group_sizes,
-                    autopause,
-                } => StrategyV1::VariableBatch(group_sizes.clone(), *autopause),
-            },
-            max_per_instance_failures: settings.max_per_instance_failures,
-            max_failed_instances: settings.max_failed_instances,
-            min_wait_in_running_ms: settings.min_wait_in_running_ms,
-            rollback_on_failure: settings.rollback_on_failure,
-            only: ranges_v1(&settings.only),
-            block_if_no_pulses_after_ms: settings.block_if_no_pulses_after_ms,
-            sla_aware: settings.sla_aware,
-            group_size: settings.group_size,
-            wait_for_batch_completion: settings.wait_for_batch_completion,
-        }
-    }
-
     fn into_model(self) -> Result<UpdateSettings, StoredError> {
         Ok(UpdateSettings {
             strategy: match self.strategy {
@@ -196,69 +152,6 @@ impl SettingsV1 {
             // Each setting that was added later defaults to the behavior from before it existed.
             ..UpdateSettings::default()
         })
-    }
-}
-
-impl Writer {
-    pub(super) fn update_op(&mut self, op: &UpdateOp) -> UpdateOpV1 {
-        match op {
-            UpdateOp::Event { key, event } => UpdateOpV1::Event {
-                key: UpdateKeyV1::of(key),
-                event: self.update_event(event),
-            },
-            UpdateOp::InstanceEvents { key, events } => UpdateOpV1::InstanceEvents {
-                key: UpdateKeyV1::of(key),
-                events: events.iter().map(|e| self.instance_event(e)).collect(),
-            },
-            UpdateOp::Remove { key } => UpdateOpV1::Remove {
-                key: UpdateKeyV1::of(key),
-            },
-            UpdateOp::Start { update, event } => UpdateOpV1::Start {
-                update: self.update(update),
-                event: self.update_event(event),
-            },
-        }
-    }
-
-    fn update(&mut self, update: &JobUpdate) -> UpdateV1 {
-        let pair = |m: &Metadata| (m.key.clone(), m.value.clone());
-        UpdateV1 {
-            key: UpdateKeyV1::of(&update.key),
-            user: update.user.clone(),
-            metadata: update.metadata.iter().map(pair).collect(),
-            initial: update
-                .initial
-                .iter()
-                .map(|group| self.instances(group))
-                .collect(),
-            desired: update.desired.as_ref().map(|group| self.instances(group)),
-            settings: SettingsV1::of(&update.settings),
-        }
-    }
-
-    fn instances(&mut self, group: &InstanceConfig) -> InstanceConfigV1 {
-        InstanceConfigV1 {
-            config: self.config(&group.config),
-            instances: ranges_v1(&group.instances),
-        }
-    }
-
-    fn update_event(&mut self, event: &UpdateEvent) -> UpdateEventV1 {
-        UpdateEventV1 {
-            at_ms: event.at.0,
-            status: event.status as u8,
-            user: self.optional(event.user.as_deref()),
-            message: self.optional(event.message.as_deref()),
-        }
-    }
-
-    fn instance_event(&mut self, event: &InstanceUpdateEvent) -> InstanceEventV1 {
-        InstanceEventV1 {
-            instance: event.instance,
-            at_ms: event.at.0,
-            action: event.action as u8,
-            message: self.optional(event.message.as_deref()),
-        }
     }
 }
 
