@@ -2,15 +2,8 @@
 //! scheduler with a different key must not become leader, because agents would reject it.
 
 use super::exit::Failure;
-use super::services::Services;
-use crate::daemon::timeouts;
-use aurora_engine::view::Lifecycle;
-use aurora_net::Protocol;
-use aurora_net::compare::holds_same_key;
 use aurora_net::keys::{self, KeyError, KeyKind, SecretKey};
-use aurora_net::rt;
 use aurora_scheduler::{AgentsKey, SaveKey};
-use futures_lite::FutureExt;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
@@ -43,45 +36,6 @@ pub(super) fn load(file: &Path, replaces: Option<&str>) -> Result<(SecretKey, Ag
         file: file.to_owned(),
         save,
         replaces: replaces.map(str::to_owned),
-        rejected_by: Arc::default(),
     };
     Ok((key, known))
-}
-
-/// Compares the key with that of each leader running an older version, which does not record its fingerprint in the
-/// log. Runs until `shutdown`.
-pub(super) async fn compare(key: SecretKey, known: AgentsKey, services: Services) {
-    let (handle, log) = (&services.scheduler, &services.log);
-    let comparing = async {
-        let mut compared = None;
-        loop {
-            if handle.is_ready() {
-                log.on_activity().await;
-            }
-            rt::tick(timeouts::KEY_COMPARISON_INTERVAL).await;
-            let (view, tables) = (handle.view(), handle.tables());
-            let follows = view.lifecycle == Lifecycle::StoragePrepared;
-            let leader = tables.leader().filter(|leader| {
-                follows
-                    && tables.agent_key().or(tables.framework_id()).is_none()
-                    && view.leader.as_deref() == Some(&leader.http)
-                    && compared != Some(leader.term)
-            });
-            let Some(leader) = leader else {
-                continue;
-            };
-            let result = holds_same_key(
-                &leader.agents,
-                Protocol::Agent,
-                &key,
-                timeouts::KEY_COMPARISON,
-            )
-            .await;
-            if let Some(is_same) = result {
-                compared = Some(leader.term);
-                *known.rejected_by.lock() = (!is_same).then(|| leader.http.clone());
-            }
-        }
-    };
-    comparing.or(services.shutdown.wait()).await;
 }

@@ -24,12 +24,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const QUEUE: usize = 4096;
 /// Maximum line length; longer lines are truncated.
 const LINE_BYTES: usize = 16 << 10;
-/// COMPAT: the crates that were renamed after 0.8.0, each with its former name. Runbooks pass the former names to
-/// `/logconfig`.
-const FORMER_NAMES: [(&str, &str); 2] = [
-    ("aurora_middleware", "aurora_site"),
-    ("aurora_routes", "aurora_http"),
-];
 
 struct Line {
     level: Level,
@@ -47,15 +41,9 @@ static LOGGER: OnceLock<Logger> = OnceLock::new();
 
 /// Returns the level of the longest prefix that matches `target`. The root, which is the empty prefix, always matches.
 fn level_of(levels: &[(String, LevelFilter)], target: &str) -> LevelFilter {
-    let former_target = FORMER_NAMES
+    let matching = levels
         .iter()
-        .find_map(|(name, former)| Some(format!("{former}{}", target.strip_prefix(name)?)));
-    let matching = levels.iter().filter(|(prefix, _)| {
-        target.starts_with(prefix)
-            || former_target
-                .as_ref()
-                .is_some_and(|it| it.starts_with(prefix))
-    });
+        .filter(|(prefix, _)| target.starts_with(prefix));
     matching
         .max_by_key(|(prefix, _)| prefix.len())
         .map_or(LevelFilter::Off, |(_, level)| *level)
@@ -313,10 +301,10 @@ mod tests {
     }
 
     #[test]
-    fn level_applies_under_the_former_name_of_a_crate() {
+    fn longest_matching_prefix_sets_the_level() {
         let levels = [
             (String::new(), LevelFilter::Info),
-            ("aurora_http::forward".to_owned(), LevelFilter::Debug),
+            ("aurora_routes::forward".to_owned(), LevelFilter::Debug),
             ("aurora_middleware".to_owned(), LevelFilter::Warn),
         ];
         for (target, level) in [

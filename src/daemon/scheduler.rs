@@ -10,8 +10,8 @@ use super::notify::Notifier;
 use super::services::Services;
 use super::settings::LiveSettings;
 use super::{
-    agents_key, discovery, hardening, health, held_ports, join, local_socket, logging, open_files,
-    replica_key, signals,
+    discovery, hardening, health, held_ports, join, local_socket, logging, open_files, replica_key,
+    signals,
 };
 use crate::daemon::timeouts;
 use async_channel::Receiver;
@@ -517,16 +517,13 @@ fn loop_options(
     }
 }
 
-/// Starts the background tasks that monitor the agent key and the log's members, that back up the cluster, and that
-/// report to the service manager.
+/// Starts the background tasks that monitor the log's members, that back up the cluster, and that report to the service
+/// manager.
 fn watch(plan: &SchedulerPlan, services: &Services, notifier: Notifier) {
     let (handle, log, shutdown) = (&services.scheduler, &services.log, &services.shutdown);
     super::backups::start_periodic_backups(services);
     super::cluster_backup::start(plan, services);
-    let (key, agents_key) = plan.agents_key.clone();
-    stats::global().text("agent_key_fingerprint", &key.fingerprint());
-    let comparing = agents_key::compare(key, agents_key, services.clone());
-    rt::spawn("agents' key", comparing).detach();
+    stats::global().text("agent_key_fingerprint", &plan.agents_key.0.fingerprint());
     let waiting = AwaitedMembers::new(log.clone(), &plan.log);
     rt::spawn(
         "waiting",

@@ -8,10 +8,6 @@ use std::time::Duration;
 pub(super) const HTTP_DRAIN: Duration = Duration::from_secs(5);
 /// Minimum interval between updates of the log's metrics.
 pub(super) const LOG_METRICS_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between checks for a leader to compare keys with.
-pub(super) const KEY_COMPARISON_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout for the leader's response.
-pub(super) const KEY_COMPARISON: Duration = Duration::from_secs(5);
 /// Time without a leader before the first warning, and interval between warnings.
 pub(super) const NO_LEADER_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between leadership checks while the registry is closed.

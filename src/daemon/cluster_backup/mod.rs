@@ -12,7 +12,7 @@ use crate::daemon::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::secret::hide;
 use aurora_engine::command::{AdminCommand, Command, KeyCommand};
-use aurora_model::{Backup, BackupFault, Retention};
+use aurora_model::{BackupFault, Retention};
 use aurora_net::keys::SecretKey;
 use aurora_net::rt;
 use aurora_replog::LogHandle;
@@ -259,18 +259,14 @@ impl Sender {
         let series = format!("series={:016x}", state.series);
         let snapshots = restic.snapshots()?;
         check_owner(&snapshots, &series)?;
-        // Until the upgrade is complete, an older leader may write between this leader's snapshots.
-        let mut lineage = Lineage::default();
-        if tables.level() >= Backup::LINEAGE_LEVEL {
-            lineage = Lineage::own(self.log.cluster_id().unwrap_or_default(), &snapshots, now);
-            let other = snapshots
-                .iter()
-                .rfind(|it| it.has_tag(CLUSTER_TAG) && !lineage.includes(it));
-            let other = other.filter(|it| {
-                now.since(it.time()) < ClusterBackup::INTERVAL + timeouts::BACKUP_PAUSE_MAX
-            });
-            saved.other_writer = other.map(|it| it.hostname.clone());
-        }
+        let lineage = Lineage::own(self.log.cluster_id().unwrap_or_default(), &snapshots, now);
+        let other = snapshots
+            .iter()
+            .rfind(|it| it.has_tag(CLUSTER_TAG) && !lineage.includes(it));
+        let other = other.filter(|it| {
+            now.since(it.time()) < ClusterBackup::INTERVAL + timeouts::BACKUP_PAUSE_MAX
+        });
+        saved.other_writer = other.map(|it| it.hostname.clone());
         let manifest = Manifest::collect(&self.flags, keys);
         saved.omitted = Vec::from_iter(
             manifest
@@ -298,7 +294,7 @@ impl Sender {
                 RetentionClass::Foreign
             }
         };
-        maintain_repository(&restic, retention_class, state, tables.level());
+        maintain_repository(&restic, retention_class, state);
         Ok(())
     }
 
@@ -310,7 +306,7 @@ impl Sender {
     ) -> io::Result<()> {
         writeln!(output, "{}", serde_json::to_string(manifest)?)?;
         // Bundles that the schedulers have lost do not fail the backup; `doctor` reports them separately.
-        let export = self.backups.export(Arc::clone(tables), false).await;
+        let export = self.backups.export(Arc::clone(tables), true).await;
         let mut chunks = std::pin::pin!(export.map_err(io::Error::other)?.into_stream());
         while let Some(chunk) = chunks.next().await {
             output.write_all(&chunk?)?;
@@ -327,12 +323,10 @@ fn maintain_repository(
     restic: &Restic,
     retention_class: impl Fn(&Snapshot) -> RetentionClass,
     state: &mut ClusterBackup,
-    level: u32,
 ) {
     if let Err(error) = restic.maintain(Retention::USUAL, retention_class, &mut state.record) {
         let message = describe_error(&error);
         log::warn!("the maintenance of the cluster's repository failed: {message}");
-        state.record = state.record.for_level(level);
         state.failure = Some(message);
     }
 }

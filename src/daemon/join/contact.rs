@@ -18,8 +18,8 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub(super) enum CallError {
     #[error(
-        "{0} closed the connection: it is not a scheduler's peer port, or the scheduler's version is older than \
-         0.4.0; run the same version on all hosts"
+        "{0} closed the connection: it is not a scheduler's peer port, or the scheduler runs another version; run \
+         the same version on all hosts"
     )]
     Unsupported(String),
     #[error(

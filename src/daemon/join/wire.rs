@@ -83,7 +83,6 @@ pub(super) struct Cluster {
     pub flags: Vec<(String, String)>,
     /// Whether the host in the request was removed and has not been invited again.
     pub has_removed_host: bool,
-    /// Empty before release 0.6.0.
     pub replica_key_fingerprint: String,
 }
 

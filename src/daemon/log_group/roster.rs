@@ -5,12 +5,12 @@ use aurora_zookeeper::member::Endpoint;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The znode of a replica. Releases before 0.5.0 write and read only the endpoint.
+/// The znode of a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Entry {
     service_endpoint: Endpoint,
-    /// Fingerprint of the replica key.
+    /// Fingerprint of the replica key, until the peers are known.
     pub(super) fingerprint: Option<String>,
     /// Present if the replica takes part in the key exchange.
     pub(super) public_key: Option<String>,

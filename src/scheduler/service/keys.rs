@@ -374,9 +374,7 @@ impl KeyKeeper {
                 self.presented.lock().clear();
                 self.resealed.lock().take();
                 self.announced.lock().clear();
-            } else if self.log.feature_level() >= HostKeyRecord::LEVEL
-                && let Err(error) = self.settle(false, None).await
-            {
+            } else if let Err(error) = self.settle(false, None).await {
                 log::debug!("cannot update the keys: {error}");
             }
             if self.keys.repair() && self.announced.lock().is_empty() {

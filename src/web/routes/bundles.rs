@@ -71,7 +71,6 @@ pub(super) async fn entries(request: Request<Shared>) -> tide::Result {
 pub(super) fn status_of(error: &BundleError) -> u16 {
     match error {
         BundleError::Mismatch | BundleError::Transfer(_) => 400,
-        BundleError::FeatureLevel(_) => 409,
         BundleError::TooLarge { .. } => 413,
         BundleError::Disk(..) => 500,
         BundleError::Missing | BundleError::Unavailable(_) => 503,

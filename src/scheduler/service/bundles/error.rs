@@ -11,12 +11,6 @@ pub enum BundleError {
     /// The file system failed.
     #[error("cannot access {}: {}", .0.display(), advice::explain(.0, .1))]
     Disk(PathBuf, io::Error),
-    /// The cluster cannot store jobs with `Files` yet.
-    #[error(
-        "Files needs feature level 3, and the cluster is at level {0}: upgrade all schedulers and wait for \
-         -feature_level_delay"
-    )]
-    FeatureLevel(u32),
     /// The content has a different digest or size.
     #[error("the content does not match its digest")]
     Mismatch,

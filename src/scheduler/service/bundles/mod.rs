@@ -39,7 +39,6 @@ use aurora_archive::Listing;
 use aurora_backup::{References, referenced_by};
 use aurora_base::stats;
 use aurora_base::sync::{Live, Mutex};
-use aurora_model::RuntimeConfig;
 use aurora_net::http1::Upload;
 use aurora_net::keys::SecretKey;
 use aurora_net::listener::Incoming;
@@ -202,10 +201,6 @@ impl Bundles {
         tables: Option<Arc<Tables>>,
     ) -> Result<(), BundleError> {
         let (size, limit) = (body.length(), self.bytes_max());
-        let level = self.0.log.feature_level();
-        if level < RuntimeConfig::LEVEL {
-            return Err(BundleError::FeatureLevel(level));
-        }
         if size > limit {
             return Err(BundleError::TooLarge { size, limit });
         }

@@ -11,8 +11,7 @@
 //! - **A key is generated only for a log without history**, when its first leader starts.
 //! - **To change the key**, an operator specifies the fingerprint to replace (`-agent_key_replaces`). This takes effect
 //!   only once, so the flag can be left in place.
-//! - **An older log** has no fingerprint. While another scheduler leads it, the daemon tests the local key against the
-//!   leader's agent port and reports the result here.
+//! - **A log without a fingerprint** gets that of its next leader.
 //! - **A restored backup** gets the key of the leader that restores it, since the agents have that key,
 //!   unless the backup holds its successor.
 
@@ -20,7 +19,6 @@ use super::leading::hand_over;
 use super::{Loop, RunError};
 use crate::port::LogPort;
 use aurora_base::clock::{self, Instant};
-use aurora_base::sync::Mutex;
 use aurora_engine::command::Command;
 use aurora_engine::command::{AdminCommand, Restored};
 use aurora_engine::view::{Lifecycle, STOOD_DOWN, WRONG_KEY};
@@ -46,8 +44,6 @@ pub struct AgentsKey {
     pub save: Option<SaveKey>,
     /// The fingerprint that the operator allows this key to replace.
     pub replaces: Option<String>,
-    /// The address of a leader that rejected this key, if the daemon has found one.
-    pub rejected_by: Arc<Mutex<Option<String>>>,
 }
 
 /// A callback that saves a newly generated key to its file.
@@ -81,17 +77,10 @@ impl AgentsKey {
                 )
             });
         }
-        if tables.is_blank() {
+        if stored.is_none() || tables.is_blank() {
             return None;
         }
-        let rejected_by = self.rejected_by.lock().clone();
-        let source = match (stored, rejected_by) {
-            (None, None) => return None,
-            (None, Some(leader)) => leader,
-            (Some(_), _) => tables
-                .leader()
-                .map_or_else(|| "another scheduler".to_owned(), |it| it.http.clone()),
-        };
+        let source = tables.leader().map_or("another scheduler", |it| &it.http);
         Some(format!(
             "{file} does not match the agents' key: they would be rejected and their tasks lost. Copy agent.key from \
              the host of {source} (same owner as the log, mode 0640), and restart this scheduler. To replace their \

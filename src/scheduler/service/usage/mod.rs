@@ -2,7 +2,7 @@
 //! each job and host. It also has the requests that the hosts have forwarded.
 //!
 //! It is not replicated: after a failover, the latest values return within seconds and the history starts empty.
-//! Agents before release 0.5.0 and Mesos agents do not report.
+//! Mesos agents do not report.
 
 mod history;
 mod requests;

@@ -14,7 +14,6 @@ fn key(fingerprint: &str, replaces: Option<&str>) -> AgentsKey {
         file: "/keys/agent.key".into(),
         save: None,
         replaces: replaces.map(str::to_owned),
-        rejected_by: Arc::default(),
     }
 }
 
@@ -52,7 +51,7 @@ fn written(mut ops: Vec<Op>) -> LogEvent {
         position: Position(0),
         ballot: Ballot::ZERO,
         ticket: None,
-        payload: encode(&record, 1).into(),
+        payload: encode(&record, version::FEATURE_LEVEL_FLOOR).into(),
     }
 }
 
@@ -111,6 +110,7 @@ fn matching_or_replacing_key_may_lead() {
         (key("a", None), begun_with("a"), "a"),
         (key("b", Some("a")), begun_with("a"), "b"),
         (key("b", None), without_jobs(), "b"),
+        (key("b", None), written(vec![a_task()]), "b"),
     ] {
         rt::block_on(async {
             let bench = replayed(key, vec![log]).await;
@@ -166,23 +166,6 @@ fn key_is_generated_only_for_a_log_without_history() {
             assert_eq!(soon(bench.terms.recv()).await, Ok(Some(7)));
             assert_eq!(saved.load(Ordering::Relaxed), before + 1);
         }
-    });
-}
-
-#[test]
-fn rejection_by_an_older_leader_prevents_leading() {
-    rt::block_on(async {
-        let key = key("b", None);
-        let refused_by = Arc::clone(&key.rejected_by);
-        let bench = replayed(key, vec![written(vec![a_task()])]).await;
-        until(&bench.handle, |view| view.replica == "VOTING").await;
-        assert!(bench.handle.view().obstacle.is_none());
-        *refused_by.lock() = Some("old:8081".to_owned());
-        until(&bench.handle, |view| view.obstacle.is_some()).await;
-        elect(&bench).await;
-        // Once the next leader accepts the key, the declined term is led.
-        *refused_by.lock() = None;
-        assert_eq!(soon(bench.terms.recv()).await, Ok(Some(7)));
     });
 }
 
