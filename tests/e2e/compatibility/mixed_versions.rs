@@ -175,15 +175,8 @@ fn rolling_upgrade_tolerates_outdated_member() {
 }
 
 #[test]
-fn rolling_upgrade_tolerates_member_of_0_7_0() {
-    let ensemble = Ensemble::new("versions-90b6073");
-    let old = releases::install("90b6073", &ensemble.world.path("old"));
-    upgrade_and_downgrade_one_member(ensemble, &old, 7);
-}
-
-#[test]
-fn rolling_upgrade_tolerates_member_of_0_8_0() {
-    let ensemble = Ensemble::new("versions-1571d8e");
-    let old = releases::install("1571d8e", &ensemble.world.path("old"));
-    upgrade_and_downgrade_one_member(ensemble, &old, 8);
+fn rolling_upgrade_tolerates_member_of_0_9_0() {
+    let ensemble = Ensemble::new("versions-c00c051");
+    let old = releases::install("c00c051", &ensemble.world.path("old"));
+    upgrade_and_downgrade_one_member(ensemble, &old, 9);
 }

@@ -1,20 +1,20 @@
-//! Rolling upgrade and rollback of three hosts, with the binaries of earlier releases.
+//! Upgrades of three hosts from the binaries of earlier releases. Only 0.9.0 runs beside this release, so only its
+//! upgrade is rolling and can be rolled back.
 
 use crate::ensemble::chaos::call_with_retries;
 use crate::ensemble::failover::{Ensemble, page};
-use aurora_base::version::feature_level;
+use aurora_base::version::{FEATURE_LEVEL_FLOOR, feature_level};
 use aurora_harness::job::{create, id_of, job_of, kill, status_of, tasks_with_retries};
 use aurora_harness::releases;
-use aurora_harness::world::{AURORA, World, role, text, wait};
+use aurora_harness::world::{AURORA, World, now, role, text, wait};
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask, TaskEvent};
-use aurora_thrift::service::Request;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Output};
+use std::process::{Child, Command, Output};
 
 const HOSTS: usize = 3;
 
@@ -27,11 +27,22 @@ jobs = [Service(
     resources=Resources(cpu=0.05, ram=8*MB, disk=8*MB)))]
 "#;
 
+/// Appends a line to a file in its data directory at each start, and copies that file to SEEN.
+const DATABASE: &str = r#"
+jobs = [Service(
+  cluster='local', role='ROLE', environment='devel', name='db', data=[Data('db')],
+  task=Task(
+    processes=[Process(name='run', cmdline='echo row >> db/rows; cat db/rows > SEEN; exec sleep 1000')],
+    resources=Resources(cpu=0.05, ram=8*MB, disk=8*MB)))]
+"#;
+
 /// Three hosts, each with a scheduler and an agent.
 struct Cluster {
     agents: [Option<Child>; HOSTS],
     ensemble: Ensemble,
     old: PathBuf,
+    /// The client, which is upgraded after the hosts.
+    client: PathBuf,
     /// The version of the job `web` in the latest update.
     web_version: usize,
 }
@@ -60,6 +71,7 @@ impl Cluster {
             agents: Default::default(),
             ensemble,
             old: old.clone(),
+            client: old.clone(),
             web_version: 0,
         };
         for host in 0..HOSTS {
@@ -84,19 +96,27 @@ impl Cluster {
         self.ensemble.start(host);
     }
 
-    /// Stops a scheduler as a package upgrade does, and starts `program` on its log.
-    fn replace_scheduler(&mut self, host: usize, program: &Path) {
+    /// Stops a scheduler as a package upgrade does.
+    fn stop_scheduler(&mut self, host: usize) {
         self.ensemble.signal(host, Signal::SIGTERM);
         self.ensemble.join(host);
+    }
+
+    fn replace_scheduler(&mut self, host: usize, program: &Path) {
+        self.stop_scheduler(host);
         self.start_scheduler(host, program);
     }
 
-    fn replace_agent(&mut self, host: usize, program: &Path) {
+    fn stop_agent(&mut self, host: usize) {
         if let Some(mut agent) = self.agents[host].take() {
             let pid = Pid::from_raw(agent.id().cast_signed());
             nix::sys::signal::kill(pid, Signal::SIGTERM).unwrap();
             agent.wait().unwrap();
         }
+    }
+
+    fn replace_agent(&mut self, host: usize, program: &Path) {
+        self.stop_agent(host);
         let name = format!("agent{host}");
         let schedulers: Vec<String> = (0..HOSTS).map(|it| self.ensemble.address(it)).collect();
         let own = [
@@ -135,7 +155,12 @@ impl Cluster {
         let clusters =
             json!([{"name": "local", "scheduler_uri": format!("http://127.0.0.1:{port}")}]);
         fs::write(self.world().path("clusters.json"), clusters.to_string()).unwrap();
-        self.world().client(&line.split(' ').collect::<Vec<_>>())
+        let mut command = Command::new(&self.client);
+        command.args(line.split(' '));
+        for variable in ["AURORA_CONFIG_ROOT", "HOME"] {
+            command.env(variable, &self.world().dir);
+        }
+        command.output().unwrap()
     }
 
     fn run(&self, line: &str) -> String {
@@ -148,6 +173,35 @@ impl Cluster {
         let peer = format!("--peer={}", self.ensemble.address(0));
         let key = format!("--key={}", self.world().path("replica.key").display());
         self.world().log_tool(&[command, &peer, &key])
+    }
+
+    #[track_caller]
+    fn check_level(&self, level: u32) {
+        let status = text(&self.log_tool("status"));
+        assert!(status.contains(&format!("level    {level}\n")), "{status}");
+    }
+
+    /// Counts a text in the log of a host's scheduler.
+    fn logged(&self, host: usize, text: &str) -> usize {
+        let log = fs::read_to_string(self.world().path(&format!("scheduler{host}.log")));
+        log.unwrap().matches(text).count()
+    }
+
+    /// Starts the job `db`, and waits for its first row.
+    fn start_database(&self) {
+        let (file, seen) = (self.world().path("db.aurora"), self.world().path("seen"));
+        let job = DATABASE.replace("SEEN", seen.to_str().unwrap());
+        fs::write(&file, job.replace("ROLE", &role())).unwrap();
+        let key = format!("local/{}/devel/db", role());
+        self.run(&format!("job create {key} {}", file.display()));
+        self.wait_for_rows(1);
+    }
+
+    fn wait_for_rows(&self, count: usize) {
+        wait("the rows of the database", || {
+            fs::read_to_string(self.world().path("seen"))
+                .is_ok_and(|it| it == "row\n".repeat(count))
+        });
     }
 
     /// The number of updates in a state.
@@ -281,8 +335,177 @@ struct Service {
     pids: String,
 }
 
-fn upgrade_and_roll_back(commit: &str, level: u32) {
-    let mut cluster = Cluster::of_release(commit, "upgrade");
+/// Stops all hosts of a release whose log has `level`, and starts them with this one.
+fn upgrade_directly(commit: &str, level: u32) {
+    let mut cluster = Cluster::of_release(commit, "direct");
+    let new = Path::new(AURORA);
+    let first = cluster.start_service("first");
+    let has_data = level >= 6;
+    if has_data {
+        cluster.start_database();
+    }
+    // One part of the state is in a snapshot, and the other in the entries after it.
+    cluster.run("admin scheduler_snapshot local");
+    cluster.fail("exit3", "exit 3");
+    cluster.run("admin set_quota local someone 7 70MB 700MB");
+    let old_backup = cluster.back_up("old");
+    cluster.check_level(level);
+    cluster.keep_updating();
+
+    (0..HOSTS).for_each(|host| cluster.stop_agent(host));
+    (0..HOSTS).for_each(|host| cluster.stop_scheduler(host));
+    (0..HOSTS).for_each(|host| cluster.start_scheduler(host, new));
+    (0..HOSTS).for_each(|host| cluster.replace_agent(host, new));
+    cluster.client = new.to_owned();
+    cluster.wait_until_complete();
+    cluster.check_level(FEATURE_LEVEL_FLOOR);
+    let check_old_state = |cluster: &Cluster| {
+        cluster.check_undisturbed(&first);
+        assert_eq!(cluster.last_event("exit3").exit_status, Some(3));
+        assert!(cluster.run("quota get local/someone").contains("700 MB"));
+    };
+    check_old_state(&cluster);
+    cluster.check_updates();
+    cluster.check_backup(&old_backup, &first);
+
+    // Records of the floor follow the old ones in the log, and survive restarts and a snapshot.
+    assert_eq!(cluster.fail("abort", "kill -ABRT $$").exit_signal, Some(6));
+    (0..2).for_each(|host| cluster.replace_host(host, new));
+    cluster.run("admin scheduler_snapshot local");
+    cluster.replace_host(2, new);
+    let aborted = cluster.last_event("abort");
+    assert_eq!(aborted.cause.as_deref(), Some("AGENT_REPORT"));
+    check_old_state(&cluster);
+    cluster.check_updates();
+    cluster.check_backup(&cluster.back_up("new"), &first);
+
+    cluster.run("admin set_quota local someone 8 80MB 800MB");
+    let leader = cluster.ensemble.wait_for_leader();
+    cluster.run(&format!(
+        "admin scheduler_stage_recovery local {old_backup}"
+    ));
+    // The leader exits, with or without a reply.
+    cluster.client("admin scheduler_commit_recovery local");
+    cluster.ensemble.join(leader);
+    cluster.start_scheduler(leader, new);
+    cluster.wait_until_complete();
+    cluster.check_level(FEATURE_LEVEL_FLOOR);
+    check_old_state(&cluster);
+    if has_data {
+        let key = format!("local/{}/devel/db", role());
+        cluster.run(&format!("job restart --watch-secs=1 {key}"));
+        cluster.wait_for_rows(2);
+    }
+    cluster.kill_service(&first);
+}
+
+#[test]
+fn release_8001a82_is_upgraded_directly() {
+    upgrade_directly("8001a82", 1);
+}
+
+#[test]
+fn release_8173d58_is_upgraded_directly() {
+    upgrade_directly("8173d58", 1);
+}
+
+#[test]
+fn release_aea4e6b_is_upgraded_directly() {
+    upgrade_directly("aea4e6b", 5);
+}
+
+#[test]
+fn release_7180edc_is_upgraded_directly() {
+    upgrade_directly("7180edc", 6);
+}
+
+#[test]
+fn release_90b6073_is_upgraded_directly() {
+    upgrade_directly("90b6073", 7);
+}
+
+#[test]
+fn release_1571d8e_is_upgraded_directly() {
+    upgrade_directly("1571d8e", 8);
+}
+
+#[test]
+fn release_c00c051_is_upgraded_directly() {
+    upgrade_directly("c00c051", 9);
+}
+
+#[test]
+fn level_is_raised_while_a_member_is_dead() {
+    const REJECTION: &str = "runs a release before 0.9.0 (feature level 8)";
+    let mut cluster = Cluster::of_release("1571d8e", "dead");
+    let (old, new) = (cluster.old.clone(), Path::new(AURORA));
+    let first = cluster.start_service("first");
+
+    // One upgraded member neither raises the level nor stops the others.
+    cluster.replace_scheduler(0, new);
+    wait("the error on all hosts", || {
+        (0..HOSTS).all(|host| cluster.logged(host, REJECTION) > 0)
+    });
+    let second = cluster.start_service("second");
+    cluster.check_level(8);
+
+    cluster.ensemble.kill(2);
+    cluster.replace_scheduler(1, new);
+    (0..HOSTS).for_each(|host| cluster.replace_agent(host, new));
+    cluster.client = new.to_owned();
+    cluster.ensemble.wait_for_leader();
+    cluster.check_level(FEATURE_LEVEL_FLOOR);
+    cluster.run("admin scheduler_snapshot local");
+
+    // Each side reports the other once, although the old release keeps dialing.
+    fs::remove_file(cluster.world().path("scheduler2.log")).unwrap();
+    let before = cluster.logged(1, REJECTION);
+    cluster.start_scheduler(2, &old);
+    let started = now();
+    wait("the error on both sides", || {
+        cluster.logged(2, REJECTION) > 0 && cluster.logged(1, REJECTION) > before
+    });
+    let third = cluster.start_service("third");
+    let intervals = 1 + (now() - started).as_secs() as usize / 30;
+    assert!(cluster.logged(1, REJECTION) <= before + intervals);
+    assert!(cluster.logged(2, REJECTION) <= 2 * intervals);
+    assert!(!cluster.ensemble.all_vote());
+
+    // After its upgrade, it forms a quorum with one other member.
+    cluster.replace_scheduler(2, new);
+    cluster.wait_until_complete();
+    cluster.ensemble.kill(1);
+    cluster.ensemble.wait_for_leader();
+    cluster.check_level(FEATURE_LEVEL_FLOOR);
+    for service in [&first, &second, &third] {
+        cluster.check_undisturbed(service);
+    }
+    cluster.kill_service(&first);
+}
+
+#[test]
+fn release_c00c051_below_the_floor_is_raised_and_rolled_back() {
+    let mut cluster = Cluster::of_release("1571d8e", "below");
+    let previous = releases::install("c00c051", &cluster.world().path("previous"));
+    let first = cluster.start_service("first");
+    (0..HOSTS).for_each(|host| cluster.replace_host(host, &previous));
+    cluster.client.clone_from(&previous);
+    cluster.check_level(8);
+
+    (0..HOSTS).for_each(|host| cluster.replace_host(host, Path::new(AURORA)));
+    cluster.check_level(FEATURE_LEVEL_FLOOR);
+    cluster.run("admin scheduler_snapshot local");
+    let backup = cluster.back_up("new");
+
+    (0..HOSTS).for_each(|host| cluster.replace_host(host, &previous));
+    cluster.check_backup(&backup, &first);
+    cluster.check_updates();
+    cluster.check_undisturbed(&first);
+}
+
+#[test]
+fn release_c00c051_is_upgraded_and_rolled_back() {
+    let mut cluster = Cluster::of_release("c00c051", "rolling");
     let (old, new) = (cluster.old.clone(), Path::new(AURORA));
     let first = cluster.start_service("first");
     cluster.fail("exit3", "exit 3");
@@ -290,7 +513,7 @@ fn upgrade_and_roll_back(commit: &str, level: u32) {
     let old_backup = cluster.back_up("old");
 
     (0..HOSTS).for_each(|host| cluster.replace_host(host, new));
-    assert!(text(&cluster.log_tool("status")).contains(&format!("level    {level}\n")));
+    cluster.check_level(9);
     cluster.check_undisturbed(&first);
     cluster.check_backup(&old_backup, &first);
     assert_eq!(cluster.last_event("exit3").exit_status, Some(3));
@@ -313,6 +536,7 @@ fn upgrade_and_roll_back(commit: &str, level: u32) {
         text(&rejected)
     );
     cluster.replace_host(0, new);
+    cluster.client = new.to_owned();
     let raised = cluster.log_tool("raise-level");
     assert_eq!(
         text(&raised),
@@ -334,58 +558,4 @@ fn upgrade_and_roll_back(commit: &str, level: u32) {
     cluster.check_updates();
     cluster.check_undisturbed(&first);
     cluster.kill_service(&first);
-}
-
-#[test]
-fn release_8001a82_is_upgraded_and_rolled_back() {
-    upgrade_and_roll_back("8001a82", 1);
-}
-
-#[test]
-fn release_8173d58_is_upgraded_and_rolled_back() {
-    upgrade_and_roll_back("8173d58", 1);
-}
-
-#[test]
-fn release_7180edc_is_upgraded_and_rolled_back() {
-    upgrade_and_roll_back("7180edc", 6);
-}
-
-#[test]
-fn release_90b6073_is_upgraded_and_rolled_back() {
-    upgrade_and_roll_back("90b6073", 7);
-}
-
-#[test]
-fn release_1571d8e_is_upgraded_and_rolled_back() {
-    upgrade_and_roll_back("1571d8e", 8);
-}
-
-#[test]
-fn container_is_not_placed_on_an_agent_without_container_support() {
-    let mut cluster = Cluster::of_release("8001a82", "capability");
-    for host in 0..HOSTS {
-        cluster.replace_scheduler(host, Path::new(AURORA));
-        cluster.wait_until_complete();
-    }
-    let ran = cluster.world().path("ran");
-    let mut request = create("box", 1, false, &format!("touch {}", ran.display()));
-    let Request::CreateJob(call) = &mut request else {
-        unreachable!()
-    };
-    let config = call.description.as_mut().unwrap().task_config.as_mut();
-    let docker = aurora_thrift::api::DockerContainer {
-        image: Some("127.0.0.1:1/none:1".to_owned()),
-        ..Default::default()
-    };
-    config.unwrap().container = Some(aurora_thrift::api::Container::Docker(docker));
-    call_with_retries(cluster.world(), &request, "box");
-    let leader = cluster.ensemble.members[cluster.ensemble.wait_for_leader()].http;
-    wait("the reason", || {
-        let groups: Value = serde_json::from_str(&page(leader, "/pendingtasks").unwrap()).unwrap();
-        let reason = groups[0]["reason"].as_str();
-        reason.is_some_and(|it| it.contains("Agent cannot run Docker containers"))
-    });
-    assert_eq!(cluster.tasks("box", ScheduleStatus::Pending).len(), 1);
-    assert!(!ran.exists());
 }

@@ -96,7 +96,7 @@ fn upgraded_standalone_scheduler_admits_new_members() {
     start(&mut ensemble, 0);
     ensemble.wait_for_leader();
     start(&mut ensemble, 1);
-    wait_for_log(&ensemble, 1, "upgrade the cluster first");
+    wait_for_log(&ensemble, 1, "runs a release before 0.9.0");
 
     ensemble.kill(0);
     ensemble.members[0].program = AURORA.into();
