@@ -32,7 +32,7 @@ const DATABASE: &str = r#"
 jobs = [Service(
   cluster='local', role='ROLE', environment='devel', name='db', data=[Data('db')],
   task=Task(
-    processes=[Process(name='run', cmdline='echo row >> db/rows; cat db/rows > SEEN; exec sleep 1000')],
+    processes=[Process(name='run', cmdline='cd {{data[db]}}; echo row >> rows; cat rows > SEEN; exec sleep 1000')],
     resources=Resources(cpu=0.05, ram=8*MB, disk=8*MB)))]
 "#;
 
@@ -446,7 +446,10 @@ fn level_is_raised_while_a_member_is_dead() {
     wait("the error on all hosts", || {
         (0..HOSTS).all(|host| cluster.logged(host, REJECTION) > 0)
     });
+    // The test's requests go to the first scheduler that runs, even if it knows no leader.
+    cluster.ensemble.world.http_ports.reverse();
     let second = cluster.start_service("second");
+    cluster.ensemble.world.http_ports.reverse();
     cluster.check_level(8);
 
     cluster.ensemble.kill(2);

@@ -440,10 +440,9 @@ fn wrapped_backup_restores_whole_and_plain_download_is_never_incomplete() {
         "{message}"
     );
     // The remedy of the message.
-    let incomplete = world.path("incomplete");
     let mut save = world.client_command(&["backup", "save"]);
-    let output = text(&save.arg(&incomplete).output().unwrap());
-    assert!(incomplete.exists(), "{output}");
+    let output = text(&save.arg(&saved).output().unwrap());
+    assert!(world.path("saved.incomplete").exists(), "{output}");
 }
 
 #[test]
