@@ -105,7 +105,7 @@ mod tests {
         }
 
         fn feature_level(&self) -> u32 {
-            1
+            aurora_base::version::FEATURE_LEVEL_FLOOR
         }
 
         fn is_alone(&self) -> bool {
@@ -142,7 +142,7 @@ mod tests {
                 version: ticket,
                 ops: Vec::new(),
             };
-            let entry = Entry::new(record, 1);
+            let entry = Entry::new(record, aurora_base::version::FEATURE_LEVEL_FLOOR);
             let append = Write::Append {
                 ballot,
                 ticket,
