@@ -427,28 +427,22 @@ fn directory_without_an_order_is_discarded() {
 }
 
 #[test]
-fn disallowed_or_unknown_role_fails_with_the_reason() {
+fn disallowed_role_fails_and_unknown_role_is_rejected() {
     let root = Directory::new("host-role");
     let agent = Agent::open(config(&root.0));
     if !require_root() {
         return;
     }
-    for (task, role, message) in [
-        ("a", "root", "as root"),
-        ("b", "no-such-user-here", "Unknown user 'no-such-user-here'"),
-    ] {
+    let launch = |task, role| {
         let mut order = order(task, &data("true"));
         order.job = JobKey::new(role, "test", "job").unwrap();
-        if task == "b" {
-            let rejected = rt::block_on(agent.host.launch(order.clone()));
-            assert!(matches!(rejected, Err(LaunchError::MissingUser(_))));
-            // An older scheduler cannot skip the host, so the task fails.
-            order.feature_level = 2;
-        }
-        rt::block_on(agent.host.launch(order)).unwrap();
-        let end = agent.wait(task, TaskState::Failed);
-        assert!(end.message.as_deref().unwrap().contains(message), "{end:?}");
-    }
+        rt::block_on(agent.host.launch(order))
+    };
+    launch("a", "root").unwrap();
+    let reason = agent.wait("a", TaskState::Failed).message.unwrap();
+    assert!(reason.contains("as root"), "{reason}");
+    let rejected = launch("b", "no-such-user-here");
+    assert!(matches!(rejected, Err(LaunchError::MissingUser(_))));
     let agent = agent.reopen(config(&root.0));
     assert_eq!(agent.known("a").unwrap().state, TaskState::Failed);
 }
@@ -602,19 +596,15 @@ fn short_and_long_directory_names_are_both_adopted() {
     let root = Directory::new("host-short");
     let agent = Agent::open(config(&root.0));
     let long = "x".repeat(200);
-    let tasks = [("old", 2), (long.as_str(), 3)];
-    for (task, feature_level) in tasks {
-        let order = LaunchOrder {
-            feature_level,
-            ..order(task, &data("exec sleep 1000"))
-        };
-        rt::block_on(agent.host.launch(order)).unwrap();
+    let tasks = ["old", long.as_str()];
+    for task in tasks {
+        agent.launch(task, "exec sleep 1000").unwrap();
         agent.wait(task, TaskState::Running);
     }
-    assert!(
-        !agent.directory("old").is_symlink(),
-        "an older agent must be able to adopt the task"
-    );
+    // A stored directory may have the task's name instead of a link.
+    let short = fs::canonicalize(agent.directory("old")).unwrap();
+    fs::remove_file(agent.directory("old")).unwrap();
+    fs::rename(short, agent.directory("old")).unwrap();
     let real = fs::canonicalize(agent.directory(&long)).unwrap();
     assert_eq!(real.file_name().unwrap().len(), 10);
     let mut config = config(&root.0);
@@ -623,7 +613,7 @@ fn short_and_long_directory_names_are_both_adopted() {
     // The agent's own period takes precedence.
     agent.host.set_housekeeping(retention(86_400));
     assert_eq!(agent.host.reports().len(), 2);
-    for (task, _) in tasks {
+    for task in tasks {
         rt::block_on(agent.host.kill(&TaskId::new(task))).unwrap();
         agent.acknowledge(&agent.wait(task, TaskState::Killed));
     }

@@ -6,7 +6,7 @@ use aurora_base::{clock, frame};
 use aurora_executor::checkpoint::{Header, ProcessEvent, ProcessRecord, Record, TaskRecord};
 use aurora_executor::checkpoint::{Tail, TaskStateRecord};
 use aurora_executor::os::proc;
-use aurora_model::TaskState;
+use aurora_model::{Exit, TaskState};
 use aurora_net::rt;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -210,9 +210,10 @@ fn write_task(tasks: &Path, order: &[u8], records: &[Record], name: &str) {
     fs::write(directory.join("checkpoint"), bytes).unwrap();
 }
 
-/// Returns a version 1 task directory: the order file and the checkpoint.
-fn version_one() -> (Vec<u8>, Vec<u8>) {
-    let text = include_str!("../fixtures/executor_v1.hex");
+const VERSION_ONE: &str = include_str!("../fixtures/executor_v1.hex");
+
+/// Returns the order file and the checkpoint of a recorded task directory.
+fn recorded(text: &str) -> (Vec<u8>, Vec<u8>) {
     let bytes = |hex: &str| -> Vec<u8> {
         let pairs = hex.as_bytes().chunks(2);
         pairs
@@ -247,7 +248,7 @@ fn executor_with_unreadable_order_is_adopted() {
     let agent = Agent::open(config(&root.0));
     agent.launch("t", "exec sleep 1000").unwrap();
     agent.wait("t", TaskState::Running);
-    // Simulate an older agent that finds the order of a newer one.
+    // As after a downgrade, when the agent finds an order in a later format.
     fs::write(agent.directory("t").join("order"), "of another version").unwrap();
     let agent = agent.reopen(config(&root.0));
     assert_eq!(agent.known("t").unwrap().state, TaskState::Running);
@@ -287,7 +288,12 @@ fn reboot_loses_tasks_and_invalidates_recorded_pids() {
         }),
     ];
     let name = "www-prod-web-0-x";
-    write_task(&root.0.join("work/tasks"), &version_one().0, &records, name);
+    write_task(
+        &root.0.join("work/tasks"),
+        &recorded(VERSION_ONE).0,
+        &records,
+        name,
+    );
     let agent = Agent::open(config(&root.0));
     let end = agent.wait(name, TaskState::Lost);
     assert_eq!(end.message.as_deref(), Some("The host was rebooted."));
@@ -299,7 +305,7 @@ fn reboot_loses_tasks_and_invalidates_recorded_pids() {
 #[test]
 fn v1_task_is_adopted_with_its_terminal_state() {
     let root = Directory::new("survive-version");
-    let (order, checkpoint) = version_one();
+    let (order, checkpoint) = recorded(VERSION_ONE);
     let directory = root.0.join("work/tasks/www-prod-web-0-x");
     fs::create_dir_all(&directory).unwrap();
     fs::write(directory.join("order"), order).unwrap();
@@ -308,6 +314,29 @@ fn v1_task_is_adopted_with_its_terminal_state() {
     let end = agent.known("www-prod-web-0-x").unwrap();
     assert_eq!((end.state, end.sequence), (TaskState::Failed, 3));
     assert_eq!(end.message.as_deref(), Some("Task failed."));
+}
+
+/// The fixture is what the executor of 0.9.0 wrote under Mesos 1.11.
+#[test]
+fn v1_checkpoint_of_a_mesos_task_is_read_whole() {
+    let (_, checkpoint) = recorded(include_str!("../fixtures/executor_mesos_v1.hex"));
+    let (mut offset, mut states, mut events) = (0, Vec::new(), Vec::new());
+    while offset < checkpoint.len() {
+        let (record, end) = Record::decode(&checkpoint, offset).unwrap();
+        match record {
+            Record::Header(header) => assert!(header.task.starts_with("nobody-prod-web-0-")),
+            Record::Process(process) => events.push(process.event),
+            Record::Task(task) => states.push((task.sequence, task.state, task.exit)),
+        }
+        offset = end;
+    }
+    let expected = [
+        (1, TaskStateRecord::Starting, None),
+        (2, TaskStateRecord::Running, None),
+        (3, TaskStateRecord::Failed, Some(Exit::Status(3))),
+    ];
+    assert_eq!(states, expected);
+    assert_eq!(events[1..], [ProcessEvent::Failed { return_code: 3 }]);
 }
 
 #[test]

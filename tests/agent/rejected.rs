@@ -18,14 +18,11 @@ fn script(path: &Path, text: &str) {
 fn job_metadata_cannot_request_a_container() {
     let root = Directory::new("metadata-container");
     let agent = Agent::open(config(&root.0));
-    for (task, feature_level) in [("v1", 1), ("v2", 2)] {
-        let mut order = order(task, &data("true"));
-        let spec = r#"{"docker": ["127.0.0.1:1/none", []]}"#;
-        order.metadata = vec![("org.apache.aurora.container".to_owned(), spec.to_owned())];
-        order.feature_level = feature_level;
-        rt::block_on(agent.host.launch(order)).unwrap();
-        agent.wait(task, TaskState::Finished);
-    }
+    let mut order = order("t", &data("true"));
+    let spec = r#"{"docker": ["127.0.0.1:1/none", []]}"#;
+    order.metadata = vec![("org.apache.aurora.container".to_owned(), spec.to_owned())];
+    rt::block_on(agent.host.launch(order)).unwrap();
+    agent.wait("t", TaskState::Finished);
 }
 
 #[test]

@@ -41,6 +41,7 @@ pub enum Record {
     /// A process changed state.
     Process(ProcessRecord),
     /// The task changed state.
+    #[serde(skip_serializing)]
     Task(TaskRecord),
 }
 
@@ -101,8 +102,8 @@ pub enum ProcessEvent {
     },
 }
 
-/// A task status. Its serde form is version 1, frozen.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A task status. Its serde form is version 1, which is only read.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct TaskRecord {
     /// Monotonically increasing sequence number.
     pub sequence: u64,
@@ -120,7 +121,7 @@ pub struct TaskRecord {
 }
 
 /// Task state. Version 1, frozen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub enum TaskStateRecord {
     Failed,
     /// The task completed successfully.
@@ -154,10 +155,13 @@ impl Record {
         }
     }
 
-    /// Appends the record's frame to `out`, in version 1.
+    /// Appends the record's frame to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let payload = postcard::to_vec(&Envelope::V1(self.clone()))
-            .expect("serializing to memory cannot fail");
+        let payload = match self {
+            Self::Task(state) => Encoder::message(vec![V2]).finish(state),
+            Self::Header(_) | Self::Process(_) => postcard::to_vec(&Envelope::V1(self.clone()))
+                .expect("serializing to memory cannot fail"),
+        };
         frame::encode(&payload, out);
     }
 
@@ -241,18 +245,6 @@ impl Writer {
     pub(crate) fn push(&mut self, record: &Record) {
         record.encode(&mut self.pending);
         self.must_sync |= record.is_durable();
-    }
-
-    /// Queues a state in the newest version that feature level `level` allows.
-    pub(crate) fn push_state(&mut self, state: TaskRecord, level: u32) {
-        if level < 2 {
-            return self.push(&Record::Task(state));
-        }
-        frame::encode(
-            &Encoder::message(vec![V2]).finish(&state),
-            &mut self.pending,
-        );
-        self.must_sync |= Record::Task(state).is_durable();
     }
 
     /// Whether any record has yet to be written or synced.
@@ -373,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn v1_encoding_is_stable() {
+    fn encoding_is_stable() {
         let mut payloads = Vec::new();
         for record in records() {
             let mut bytes = Vec::new();
@@ -388,13 +380,16 @@ mod tests {
             "0001046d61696e01021004",
             "0001046d61696e01031204",
             "0001046d61696e0104017204",
-            "00020a0501016d16",
         ];
-        assert_eq!(payloads, expected);
+        assert_eq!(payloads[..6], expected);
+        // The state in version 1.
+        let mut bytes = Vec::new();
+        frame::encode(&[0, 2, 10, 5, 1, 1, b'm', 22], &mut bytes);
+        assert_eq!(Record::decode(&bytes, 0).unwrap().0, records()[6]);
     }
 
     #[test]
-    fn exit_is_a_field_from_level_2_and_recovered_before() {
+    fn exit_is_a_field_and_is_recovered_from_the_message_of_version_1() {
         let file = tempfile().unwrap();
         let mut writer = Writer::create(file.try_clone().unwrap()).unwrap();
         let failed = |message: &str, exit| TaskRecord {
@@ -407,12 +402,13 @@ mod tests {
         };
         let old = "Task failed. Process 'p' failed with status 3.";
         let reworded = failed("m", Some(Exit::Signal(6)));
-        writer.push_state(reworded.clone(), 2);
+        writer.push(&Record::Task(reworded.clone()));
         assert_eq!(
             writer.pending[8..],
             [V2, 10, 31, 1, 0, 1, 1, b'm', 4, 1, 1, 6]
         );
-        writer.push_state(failed(old, None), 1);
+        let payload = [&[0, 2, 1, 0, 1, old.len() as u8], old.as_bytes(), &[4]].concat();
+        frame::encode(&payload, &mut writer.pending);
         writer.flush().unwrap();
         let expected = [reworded, failed(old, Some(Exit::Status(3)))].map(Record::Task);
         assert_eq!(Tail::default().poll(&file).unwrap(), expected);

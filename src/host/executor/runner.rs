@@ -114,7 +114,7 @@ impl Runner {
         let has_daemon = definition.task.processes.iter().any(|it| it.daemon);
         let mut new = Self {
             readiness: readiness.transpose()?,
-            // An older agent may provide no writable file. All runs then go to the checkpoint.
+            // If the file cannot be created, all runs go to the checkpoint.
             recent_runs: has_daemon.then(RecentRuns::create).and_then(Result::ok),
             logs: Logs::new(&directory, &start.order, definition)?,
             disk_limit: None,
@@ -598,8 +598,7 @@ impl Runner {
             exit,
             failed_process,
         };
-        let level = self.start.order.feature_level;
-        self.start.writer.push_state(record, level);
+        self.start.writer.push(&Record::Task(record));
     }
 
     fn record_readiness(&mut self, is_unready: bool) {

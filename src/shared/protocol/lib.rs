@@ -10,7 +10,6 @@ pub mod driver;
 pub mod housekeeping;
 pub mod inspection;
 pub mod log_details;
-mod metadata_v1;
 pub mod observer;
 pub mod order;
 pub mod routes;

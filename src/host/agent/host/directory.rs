@@ -44,9 +44,6 @@ const FAILURE_HINT: &str = "failure-hint";
 const NAME_BYTES_MAX: usize = 255;
 /// Hexadecimal digits in the short name of a directory. A collision only rejects one launch.
 const SHORT_NAME_DIGITS: usize = 10;
-/// The feature level from which directories get short names. Older agents would adopt such a
-/// directory twice, and below this level a rollback to them is still allowed.
-const SHORT_NAME_LEVEL: u32 = 3;
 
 /// The directory of a task.
 ///
@@ -161,10 +158,10 @@ impl TaskDirectory {
         Self::at(tasks.join(name_of(task)))
     }
 
-    /// The directory for a task that is launched at this feature level.
-    pub(super) fn for_launch(tasks: &Path, task: &TaskId, level: u32) -> Self {
+    /// The directory for a task that is being launched. One that exists keeps its name.
+    pub(super) fn for_launch(tasks: &Path, task: &TaskId) -> Self {
         let entry = tasks.join(name_of(task));
-        if level < SHORT_NAME_LEVEL || entry.symlink_metadata().is_ok() {
+        if entry.symlink_metadata().is_ok() {
             return Self::at(entry);
         }
         Self {

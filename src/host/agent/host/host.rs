@@ -326,8 +326,7 @@ impl TaskHost {
         if launch::lacks_user(&order).await && self.shared.missing_users.add(role) {
             return Err(LaunchError::MissingUser(role.to_owned()));
         }
-        let directory =
-            TaskDirectory::for_launch(&self.shared.tasks_dir, &task, order.feature_level);
+        let directory = TaskDirectory::for_launch(&self.shared.tasks_dir, &task);
         let Some(woken) = self.shared.register(&task, &directory, clock::wall()) else {
             return Ok(());
         };

@@ -10,7 +10,7 @@ use crate::os::{identity_of, is_missing};
 use aurora_base::clock;
 use aurora_executor::checkpoint::TaskRecord;
 use aurora_executor::flags::ExecutorFlags;
-use aurora_model::{AgentProfile, FetcherUri, LaunchOrder, TaskState};
+use aurora_model::{FetcherUri, LaunchOrder, TaskState};
 use aurora_net::rt;
 use aurora_protocol::order::{Identity, Order, Uri};
 use std::io;
@@ -103,11 +103,11 @@ pub(super) fn identity(shared: &Shared, role: &str, flags: &str) -> Result<Ident
     Ok(identity)
 }
 
-/// Whether the task would run as its role's user, that user does not exist, and the scheduler can skip this host.
+/// Whether the task would run as its role's user, and that user does not exist.
 pub(super) async fn lacks_user(order: &LaunchOrder) -> bool {
     let flags = ExecutorFlags::of_text(&order.setup.flags);
     let runs_as_role = flags.is_ok_and(|it| it.execute_as_user.is_none() && !it.nosetuid);
-    if !runs_as_role || order.feature_level < AgentProfile::MISSING_USERS_LEVEL {
+    if !runs_as_role {
         return false;
     }
     let role = order.job.role().to_owned();
@@ -161,12 +161,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         } else {
             PROGRESS_REPORTS_MAX
         },
-        // A wrapper may start a copy of an older executor.
-        feature_level: if order.setup.path.is_some() {
-            1
-        } else {
-            order.feature_level
-        },
+        feature_level: order.feature_level,
         runtime: order.runtime.clone(),
         data_paths: Vec::new(),
         existing_data: order.existing_data.iter().cloned().collect(),

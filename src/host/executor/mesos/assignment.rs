@@ -73,8 +73,6 @@ pub(super) fn order(info: &Value, hostname: &str, flags: &ExecutorFlags) -> Resu
         kill_wait_ms: u64::try_from(kill_wait.as_millis()).unwrap_or(u64::MAX),
         taken_at_ms: clock::wall().as_ms(),
         is_revocable: is_revocable(info),
-        // Mesos does not pass on the cluster's level, and an older observer may read this file.
-        feature_level: 1,
         runtime,
         container,
         // Log readers need the destination to locate the files.

@@ -1,8 +1,9 @@
 //! The order file, which holds everything that an executor needs to run its task. The agent writes it once.
 //!
-//! The first byte of its frame is 0 or 1 for version 1, and 2 for version 2, which is [`Order`] in the
-//! [`tagged`](aurora_base::tagged) encoding.
+//! The first byte of its frame is 0 or 1 for version 1, which is only read, and 2 or 3 for version 2, which is
+//! [`Order`] in the [`tagged`](aurora_base::tagged) encoding.
 
+mod metadata_v1;
 mod v1;
 
 use aurora_base::tagged::{Decoder, Encoder};
@@ -101,7 +102,7 @@ pub struct Order {
     pub is_revocable: bool,
     /// The highest sequence number reserved for the agent's progress reports. The executor's reports follow it.
     pub reserved_sequence: u64,
-    /// The feature level that this file and the checkpoint may use. Below 2 they are written in version 1.
+    /// The cluster's feature level, if it is known. An executor records nothing that an agent of that level cannot read.
     pub feature_level: u32,
     /// The task's environment, files, data directories and exposed ports. Secrets are referenced only by name.
     pub runtime: RuntimeConfig,
@@ -169,13 +170,12 @@ impl Order {
 
     /// Encodes the order file.
     pub fn encode(&self) -> Vec<u8> {
-        let payload = if self.feature_level < 2 && self.runtime.is_empty() {
-            v1::encode(self.clone())
-        } else if self.runtime.is_restricted() {
-            Encoder::message(vec![V2_RESTRICTED]).finish(self)
+        let version = if self.runtime.is_restricted() {
+            V2_RESTRICTED
         } else {
-            Encoder::message(vec![V2]).finish(self)
+            V2
         };
+        let payload = Encoder::message(vec![version]).finish(self);
         let mut bytes = Vec::new();
         frame::encode(&payload, &mut bytes);
         bytes
@@ -257,22 +257,56 @@ mod tests {
         }
     }
 
+    /// The order file in a fixture of a task directory.
+    fn stored(fixture: &str) -> Vec<u8> {
+        let line = fixture.lines().find_map(|it| it.strip_prefix("order "));
+        hex::decode(line.unwrap()).unwrap()
+    }
+
     #[test]
-    fn version_1_marks_only_orders_with_cached_files() {
-        let mut cached = order("{}");
-        let version = |order: &Order| order.encode()[8];
-        assert_eq!(version(&cached), 0);
-        cached.uris.push(cached.uris[0].clone());
-        cached.uris[1].is_cached = true;
-        let bytes = cached.encode();
-        assert_eq!(version(&cached), 1);
-        assert_eq!(&bytes[bytes.len() - 2..], [1, 1]);
-        assert_eq!(Order::decode(&bytes), Ok(cached));
-        let mut bad = Vec::new();
-        let mut payload = bytes[frame::HEADER_BYTES..].to_vec();
-        *payload.last_mut().unwrap() = 2;
-        frame::encode(&payload, &mut bad);
-        assert_eq!(Order::decode(&bad), Err(OrderError::Malformed));
+    fn version_1_is_read_with_and_without_cached_files() {
+        let bytes = stored(include_str!("../../../../tests/fixtures/executor_v1.hex"));
+        let mut expected = order("{}");
+        assert_eq!(Order::decode(&bytes), Ok(expected.clone()));
+        let with_cached = |index| {
+            let payload = [&[1], &bytes[frame::HEADER_BYTES + 1..], &[1, index]].concat();
+            let mut file = Vec::new();
+            frame::encode(&payload, &mut file);
+            Order::decode(&file)
+        };
+        expected.uris[0].is_cached = true;
+        assert_eq!(with_cached(0), Ok(expected));
+        assert_eq!(with_cached(1), Err(OrderError::Malformed));
+    }
+
+    #[test]
+    fn version_1_of_a_mesos_task_is_read() {
+        let fixture = include_str!("../../../../tests/fixtures/executor_mesos_v1.hex");
+        let read = Order::decode(&stored(fixture)).unwrap();
+        let job: serde_json::Value = serde_json::from_str(&read.data).unwrap();
+        assert_eq!(job["task"]["processes"][0]["name"], "main");
+        let expected = Order {
+            task: "nobody-prod-web-0-68a6c356-4f1a-43e8-b58d-aea6780bfcda".to_owned(),
+            role: "nobody".to_owned(),
+            instance: 0,
+            ports: vec![("http".to_owned(), 31_273)],
+            hostname: "localhost".to_owned(),
+            identity: Identity {
+                user: "nobody".to_owned(),
+                uid: 65_534,
+                gid: 65_534,
+                groups: vec![65_534],
+                home: "/nonexistent".to_owned(),
+                is_switched: true,
+            },
+            taken_at_ms: 1_799_512_333_294,
+            flags: "--runner-logger-destination=file".to_owned(),
+            wrapper: None,
+            wrapper_files: Vec::new(),
+            uris: Vec::new(),
+            ..order(&read.data)
+        };
+        assert_eq!(read, expected);
     }
 
     #[test]
@@ -291,20 +325,5 @@ mod tests {
         let golden = include_str!("../../../../tests/fixtures/order_v2.hex").trim();
         assert_eq!(hex::encode(order.encode()), golden);
         assert_eq!(Order::decode(&hex::decode(golden).unwrap()), Ok(order));
-    }
-
-    #[test]
-    fn version_1_encoding_is_frozen() {
-        let bytes = order("{}").encode();
-        let golden: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        let expected = [
-            "9c000000c3c9b30300107777772d70726f642d7765622d302d78037777770470",
-            "726f6403776562030e4175726f72614578656375746f72027b7df40380018002",
-            "0001046874747098f20101016b01760b6f6e652e6578616d706c650377777721",
-            "21022104042f73727601e0d40380a0abfef9620a2d2d6e6f7365747569640109",
-            "2f6f70742f77726170010d2f6f70742f6578656375746f7201062f662e746172",
-            "01010167",
-        ];
-        assert_eq!(golden.concat(), expected.concat());
     }
 }

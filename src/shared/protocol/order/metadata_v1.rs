@@ -1,12 +1,11 @@
-//! Version 1 of launch messages and order files has no fields for containers and revocable tasks. It reserves three
-//! metadata keys instead.
+//! Version 1 of order files has no fields for containers and revocable tasks. It reserves three metadata keys instead.
 
 use aurora_model::{Container, DockerParameter, Image, Volume, VolumeMode};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 /// The value is a [`ContainerSpec`] as JSON.
 const CONTAINER: &str = "org.apache.aurora.container";
-/// Makes an agent reject the task if it cannot read [`CONTAINER`].
+/// Accompanies [`CONTAINER`]. Its value is unused.
 const REQUIRES: &str = "org.apache.aurora.requires";
 /// The value is `true`.
 const REVOCABLE: &str = "org.apache.aurora.revocable";
@@ -15,13 +14,13 @@ type Pairs = Vec<(String, String)>;
 
 /// The fields that are encoded as metadata.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Embedded {
-    pub(crate) container: Container,
-    pub(crate) mounts: Vec<Volume>,
-    pub(crate) is_revocable: bool,
+pub(super) struct Embedded {
+    pub(super) container: Container,
+    pub(super) mounts: Vec<Volume>,
+    pub(super) is_revocable: bool,
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(default)]
 struct ContainerSpec {
     /// Image and parameters for a Docker engine.
@@ -33,20 +32,11 @@ struct ContainerSpec {
     mounts: Vec<VolumeSpec>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct VolumeSpec {
     inside: String,
     outside: String,
     is_read_only: bool,
-}
-
-fn to_specs(volumes: Vec<Volume>) -> Vec<VolumeSpec> {
-    let spec = |volume: Volume| VolumeSpec {
-        inside: volume.container_path,
-        outside: volume.host_path,
-        is_read_only: volume.mode == VolumeMode::ReadOnly,
-    };
-    volumes.into_iter().map(spec).collect()
 }
 
 fn from_specs(specs: Vec<VolumeSpec>) -> Vec<Volume> {
@@ -67,43 +57,9 @@ fn is_reserved((key, _): &(String, String)) -> bool {
 }
 
 impl Embedded {
-    /// Appends these fields to a job's metadata. The job's own use of a reserved key is dropped.
-    pub(crate) fn join(self, metadata: &Pairs) -> Pairs {
-        let mut pairs = metadata.clone();
-        pairs.retain(|pair| !is_reserved(pair));
-        if self.is_revocable {
-            pairs.push((REVOCABLE.to_owned(), "true".to_owned()));
-        }
-        if self.container.is_plain() {
-            return pairs;
-        }
-        let mut spec = ContainerSpec::default();
-        if self.container.has_image() {
-            spec.mounts = to_specs(self.mounts);
-        }
-        match self.container {
-            Container::Docker { image, parameters } => {
-                let parameters = parameters.into_iter().map(|it| (it.name, it.value));
-                spec.docker = Some((image, parameters.collect()));
-            }
-            Container::Mesos { image, volumes } => {
-                spec.volumes = to_specs(volumes);
-                spec.image = image.map(|image| match image {
-                    Image::Docker { name, tag } => (name, tag),
-                    // No scheduler launches such a task.
-                    Image::Appc { name, image_id } => (name, image_id),
-                });
-            }
-        }
-        let json = serde_json::to_string(&spec).expect("plain values serialize to JSON");
-        pairs.push((REQUIRES.to_owned(), "Containers".to_owned()));
-        pairs.push((CONTAINER.to_owned(), json));
-        pairs
-    }
-
     /// Removes these fields from metadata. Returns `None` if the container is malformed: the task must not run
     /// without it.
-    pub(crate) fn split(pairs: &mut Pairs) -> Option<Self> {
+    pub(super) fn split(pairs: &mut Pairs) -> Option<Self> {
         let value = |key| pairs.iter().rfind(|it| it.0 == key).map(|it| it.1.as_str());
         let is_revocable = value(REVOCABLE) == Some("true");
         let spec: ContainerSpec = match value(CONTAINER) {
@@ -139,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_round_trip() {
+    fn containers_are_read() {
         let volumes = |path: &str| {
             vec![Volume {
                 container_path: path.to_owned(),
@@ -158,31 +114,42 @@ mod tests {
             volumes: volumes("/a"),
         };
         let with_image = mesos(Some(Image::Docker { name, tag }));
-        for container in [Container::default(), docker, with_image, mesos(None)] {
-            let embedded = |has_mounts: bool| Embedded {
-                container: container.clone(),
-                mounts: if has_mounts {
+        let list = |path| format!(r#"[{{"inside":"{path}","outside":"/h","is_read_only":true}}]"#);
+        let (own, all) = (list("/a"), list("/all"));
+        for (container, spec) in [
+            (
+                docker,
+                format!(
+                    r#"{{"docker":["n:1",[["env","A=1"]]],"image":null,"volumes":[],"mounts":{all}}}"#
+                ),
+            ),
+            (
+                with_image,
+                format!(r#"{{"docker":null,"image":["n","1"],"volumes":{own},"mounts":{all}}}"#),
+            ),
+            (
+                mesos(None),
+                format!(r#"{{"docker":null,"image":null,"volumes":{own},"mounts":[]}}"#),
+            ),
+        ] {
+            let mut pairs = vec![
+                pair("k", "v"),
+                pair(REVOCABLE, "true"),
+                pair(REQUIRES, "Containers"),
+                pair(CONTAINER, &spec),
+            ];
+            let expected = Embedded {
+                mounts: if container.has_image() {
                     volumes("/all")
                 } else {
                     Vec::new()
                 },
+                container,
                 is_revocable: true,
             };
-            let metadata = vec![pair("k", "v")];
-            let mut pairs = embedded(true).join(&metadata);
-            let requires = pairs.contains(&pair(REQUIRES, "Containers"));
-            assert_eq!(requires, !container.is_plain(), "{pairs:?}");
-            let expected = embedded(container.has_image());
             assert_eq!(Embedded::split(&mut pairs), Some(expected));
-            assert_eq!(pairs, metadata);
+            assert_eq!(pairs, [pair("k", "v")]);
         }
-    }
-
-    #[test]
-    fn job_metadata_cannot_set_reserved_keys() {
-        let spec = r#"{"docker": ["x", [["privileged", "true"]]]}"#;
-        let forged = vec![pair(CONTAINER, spec), pair(REVOCABLE, "true")];
-        assert_eq!(Embedded::default().join(&forged), []);
     }
 
     #[test]
