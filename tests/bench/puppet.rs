@@ -2,14 +2,15 @@
 
 use aurora_base::clock::wall;
 use aurora_model::{
-    AgentId, AgentSession, MilliCpus, Ports, Resources, TaskId, TaskReport, TaskState,
+    AgentId, AgentProfile, AgentSession, Capabilities, MilliCpus, Ports, Resources, TaskId,
+    TaskReport, TaskState,
 };
 use aurora_net::Protocol;
 use aurora_net::frames::{self, Connection};
 use aurora_net::keys::{self, KeyKind, SecretKey};
 use aurora_net::rt;
 use aurora_protocol::agent::{
-    AgentMessage, Hello, MESSAGE_BYTES_MAX, Order, REPORTS_PER_MESSAGE, SchedulerMessage, Version,
+    AgentMessage, Hello, MESSAGE_BYTES_MAX, Order, REPORTS_PER_MESSAGE, SchedulerMessage,
 };
 use aurora_testkit::tasks;
 use smol::net::TcpStream as AsyncStream;
@@ -53,10 +54,13 @@ impl FakeAgent {
             ..
         } = dialing.await.ok()?;
         let hello = AgentMessage::Hello(Box::new(Hello {
-            profile: Default::default(),
-            waits_for_leader: false,
-            accepts_membership: false,
-            reports_usage: false,
+            profile: AgentProfile {
+                capabilities: Capabilities::OWN_AGENT,
+                ..AgentProfile::default()
+            },
+            waits_for_leader: true,
+            accepts_membership: true,
+            reports_usage: true,
             public_addresses: Vec::new(),
             agent: self.id.clone(),
             session: AgentSession(1),
@@ -73,11 +77,14 @@ impl FakeAgent {
             attributes: Vec::new(),
             highest_term: self.term,
         }));
-        writer.send(&hello.encode(Version::V2)?).await.ok()?;
-        match SchedulerMessage::decode(&reader.receive().await.ok()?).ok()? {
-            SchedulerMessage::Welcome { term, .. } => self.term = term,
-            _ => return None,
-        }
+        writer.send(&hello.encode()?).await.ok()?;
+        self.term = loop {
+            match SchedulerMessage::decode(&reader.receive().await.ok()?).ok()? {
+                SchedulerMessage::Membership(_) => {}
+                SchedulerMessage::Welcome { term, .. } => break term,
+                _ => return None,
+            }
+        };
         let all: Vec<TaskReport> = self.tasks.values().cloned().collect();
         let mut chunks: Vec<Vec<TaskReport>> =
             all.chunks(REPORTS_PER_MESSAGE).map(<[_]>::to_vec).collect();
@@ -88,7 +95,7 @@ impl FakeAgent {
                 last: index == last,
                 reports,
             };
-            writer.send(&tasks.encode(Version::V2)?).await.ok()?;
+            writer.send(&tasks.encode()?).await.ok()?;
         }
         loop {
             let received = rt::timeout(Duration::from_secs(1), reader.receive()).await;
@@ -97,7 +104,7 @@ impl FakeAgent {
                 Ok(bytes) => self.obey(SchedulerMessage::decode(&bytes.ok()?).ok()?, counts),
             };
             if let Some(reply) = reply {
-                writer.send(&reply.encode(Version::V2)?).await.ok()?;
+                writer.send(&reply.encode()?).await.ok()?;
             }
         }
     }

@@ -59,7 +59,7 @@ pub(crate) const WRAPPER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) const ISOLATION_ADVICE: Duration = Duration::from_secs(5);
 /// Timeout for reading from an executor's socket, which root in a Docker container can replace.
 pub(crate) const SECRET_RECOVERY: Duration = Duration::from_secs(5);
-/// How long an adopted task waits for the scheduler to resend its secrets. A scheduler before 0.8.0 never does.
+/// How long an adopted task waits for the scheduler to resend its secrets.
 pub(crate) const SECRETS_RESEND_WAIT: Duration = Duration::from_secs(30);
 
 // Users
@@ -110,7 +110,7 @@ pub(crate) const SANDBOX_RECENT_AGE: Duration = Duration::from_secs(86_400);
 
 // Logs, exec and cp
 
-/// Maximum reconnect backoff. Schedulers of earlier versions do not accept this connection.
+/// Maximum reconnect backoff.
 pub(crate) const CALL_LINK_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Backoff between polls for new output.
 pub(crate) const LOG_POLL_BACKOFF: Backoff =

@@ -1,11 +1,11 @@
 //! The readiness file: whether a running task should get traffic.
 //!
 //! Readiness may change any number of times, so it is not appended to the checkpoint. The executor overwrites one
-//! fixed-size frame instead, which agents of older releases never open. The frame's sequence number comes from the same
-//! counter as the checkpoint's. The file is not synced, because the task does not survive a power loss.
+//! fixed-size frame instead. The frame's sequence number comes from the same counter as the checkpoint's. The
+//! file is not synced, because the task does not survive a power loss.
 //!
 //! A second frame holds the result of the last failed probe, a third the ports that respond only on ::1, and a fourth
-//! the response that a visitor would get. Agents before 0.6.0 read only the first.
+//! the response that a visitor would get. Executors before 0.6.0 write only the first.
 
 use super::paths;
 use crate::timeouts;

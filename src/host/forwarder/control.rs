@@ -14,7 +14,7 @@ use rustix::net::{
 };
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
@@ -24,9 +24,6 @@ pub const LISTENERS_PER_MESSAGE: usize = 250;
 pub const BACKENDS_PER_MESSAGE: usize = 8;
 /// Maximum number of hosts per message.
 pub const HOSTS_PER_MESSAGE: usize = 64;
-/// A client that connects to a public port at this address counts as remote. A forwarder that does not greet with
-/// [`Message::DetectsRemoteClients`] relays its remaining clients there.
-pub const RELAY: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 1);
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
 const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(LISTENERS_PER_MESSAGE));
 
@@ -35,7 +32,7 @@ const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(LISTENERS_PER_MESSA
 pub enum Message {
     /// Replaces the previous listeners and routes with those sent since the last commit.
     Commit,
-    /// Part of the greeting after 0.5.0: the forwarder uses no loopback source address for remote clients.
+    /// Part of the greeting. COMPAT: without it, an agent of 0.9.0 configures the forwarder as a relay.
     DetectsRemoteClients,
     /// Exits immediately, closing all connections.
     Exit,
@@ -119,7 +116,7 @@ pub struct Backend {
     pub is_fallback: bool,
     /// Whether its connections begin with a PROXY protocol header.
     pub uses_proxy_protocol: bool,
-    /// The task; `None` from an agent of 0.5.0.
+    /// The task that listens there.
     pub task: Option<TaskId>,
     /// If set, connections go over a link to this port of the task's host.
     pub link_port: Option<u16>,

@@ -3,11 +3,11 @@
 //! Many services trust loopback clients, so the connections of a client from another machine use another address of
 //! this host. Linux delivers them to a loopback destination too, so the backend may listen on loopback only.
 
-use crate::control::{Address, RELAY};
+use crate::control::Address;
 use crate::timeouts;
 use aurora_base::clock::Instant;
 use nix::sys::socket::SockaddrStorage;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Where a client is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,12 +19,12 @@ pub(crate) enum Origin {
 
 impl Origin {
     /// A client outside this host's network, whose connection has arrived from a local address.
-    pub(crate) const ELSEWHERE: Self = Self::Remote(IpAddr::V4(RELAY));
+    pub(crate) const ELSEWHERE: Self = Self::Remote(IpAddr::V4(Ipv4Addr::new(127, 255, 255, 1)));
 
     /// The tasks in private networks connect from the host's own addresses, which then prove nothing.
     pub(crate) fn of(peer: IpAddr, local: IpAddr, has_private_networks: bool) -> Self {
         let (peer, local) = (peer.to_canonical(), local.to_canonical());
-        if local != RELAY && (peer.is_loopback() || peer == local && !has_private_networks) {
+        if peer.is_loopback() || peer == local && !has_private_networks {
             Self::Local
         } else {
             Self::Remote(local)
@@ -103,7 +103,6 @@ mod tests {
             ("2001:db8::2", "2001:db8::1", Some("2001:db8::1")),
             // Another forwarder, or DNAT to a loopback port.
             ("192.0.2.1", "127.0.0.1", Some("127.0.0.1")),
-            ("127.0.0.1", "127.255.255.1", Some("127.255.255.1")),
         ] {
             let expected = remote.map_or(Origin::Local, |it| Origin::Remote(it.parse().unwrap()));
             let origin = Origin::of(peer.parse().unwrap(), local.parse().unwrap(), false);

@@ -1,8 +1,8 @@
 //! Decides which keys open a link, and which open links may continue.
 //!
 //! Each pair of hosts has a key of its own, which no rotation changes. The key that all hosts share is the fallback for
-//! a host of 0.6.0, and for one that has joined since the other side's last route table. It identifies nobody, so once
-//! it is replaced, it works only with the addresses of the remaining hosts.
+//! a host without a host key, and for one that has joined since the other side's last route table. It identifies
+//! nobody, so once it is replaced, it works only with the addresses of the remaining hosts.
 
 use crate::control::Host;
 use crate::timeouts;
@@ -43,7 +43,7 @@ impl Keys {
 #[derive(Debug, Default)]
 pub(crate) struct Trust {
     pairs: Arc<BTreeMap<u64, SecretValue>>,
-    /// `None` if the leader lists no hosts, as that of 0.6.0. No link is closed then.
+    /// `None` if the leader lists no hosts. No link is closed then.
     addresses: Option<BTreeSet<IpAddr>>,
     shared: Vec<SecretValue>,
     /// The previous shared keys, with their expiry.

@@ -126,9 +126,8 @@ impl Destination {
                 let received = self.receive_file(access, root, guard);
                 received.map_err(at(path))
             }
-            // Only the `tar` of an older agent sends these.
             _ => Err(io::Error::other(
-                "the source is a symlink or special file; specify a regular file, or upgrade the agent",
+                "the source is a symlink or special file; specify a regular file or a directory",
             )),
         }
     }

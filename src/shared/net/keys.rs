@@ -109,7 +109,7 @@ impl SecretKey {
         Self { id, ..self }
     }
 
-    /// Makes a dialer prove that it is `host`. Releases before 0.6.0 close such a connection.
+    /// Makes a dialer prove that it is `host`.
     #[must_use]
     pub fn with_host(self, host: Option<Arc<HostKey>>) -> Self {
         Self { host, ..self }

@@ -366,19 +366,19 @@ mod tests {
         assert_eq!(plain, b"kept hello");
     }
 
-    /// Earlier releases use a different implementation of the cipher.
+    /// The library's own implementation of the cipher is the reference.
     #[test]
-    fn interoperates_with_earlier_releases() {
+    fn interoperates_with_the_reference_cipher() {
         use snow::resolvers::{DefaultResolver, FallbackResolver, RingResolver};
         // ring provides only the random number generator.
         let resolver = FallbackResolver::new(Box::new(DefaultResolver), Box::new(RingResolver));
         let (key, resolver) = (key(1), Box::new(resolver));
         let shared = key.bytes();
-        let older = Builder::with_resolver(PATTERN.parse().unwrap(), resolver);
-        let older = older.psk(0, &shared).unwrap();
-        let older = older.prologue(Protocol::Agent.preamble()).unwrap();
+        let reference = Builder::with_resolver(PATTERN.parse().unwrap(), resolver);
+        let reference = reference.psk(0, &shared).unwrap();
+        let reference = reference.prologue(Protocol::Agent.preamble()).unwrap();
         let mut ends = [
-            older.build_initiator().unwrap(),
+            reference.build_initiator().unwrap(),
             begin(Protocol::Agent, &key, false, false),
         ];
         for (from, to) in [(0, 1), (1, 0)] {

@@ -1,6 +1,6 @@
 //! Orders and reports about the data directories of a host.
 //!
-//! An agent handles orders in sequence and reports only in reply, so older schedulers never get a [`DataReport`].
+//! An agent handles orders in sequence and reports only in reply.
 
 use aurora_base::{tagged_enum, tagged_struct};
 use aurora_model::{InstanceId, JobKey};
@@ -39,14 +39,14 @@ pub struct DataCopy {
     pub fault: Option<String>,
 }
 
-/// An order about data directories. Only for agents with [`Capability::Runtime`](aurora_model::Capability::Runtime).
+/// An order about data directories.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataOrder {
     /// Report the directories on the host, if there are any.
     List,
     /// Delete a directory, unless it is in use.
     Remove(DataKey),
-    /// Describe the directories. Only for agents with [`DataIdentity`](aurora_model::Capability::DataIdentity).
+    /// Describe the directories.
     Survey {
         /// Whether to store identities and generations, which only some feature levels check.
         marks: bool,

@@ -1,6 +1,6 @@
 //! What an agent finds in running tasks, on request. The types are frozen.
 
-use crate::task_calls::TaskResponse;
+use crate::task_calls::DecodeError;
 use serde::{Deserialize, Serialize};
 use std::io::Read;
 
@@ -53,53 +53,34 @@ fn read_header(file: impl Read) -> Option<Vec<u8>> {
     Some(header)
 }
 
-/// What to look for.
+/// What to look for. It is sent as its discriminant; those below 4 are retired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "u8", try_from = "u8")]
 pub enum InspectionScope {
-    /// Databases and replaced libraries.
-    All,
-    /// Only databases. For tasks that are about to stop, whose libraries no longer matter.
-    Databases,
-    /// In release 0.8.0, this scope and the next replaced `All` and `Databases`. The results are [`FindingsV2`].
-    FilesAndLibrariesV2,
-    FilesV2,
-    /// Since release 0.9.0. The results are [`Findings`].
-    FilesAndLibraries,
-    Files,
+    /// Files and replaced libraries.
+    FilesAndLibraries = 4,
+    /// Only files. For tasks that are about to stop, whose libraries no longer matter.
+    Files = 5,
 }
 
 impl InspectionScope {
     pub fn has_libraries(self) -> bool {
-        matches!(
-            self,
-            Self::All | Self::FilesAndLibrariesV2 | Self::FilesAndLibraries
-        )
+        self == Self::FilesAndLibraries
     }
+}
 
-    /// The scopes to try in turn, until the agent supports one of them.
-    pub fn with_fallbacks(self) -> [Self; 3] {
-        if self.has_libraries() {
-            [
-                Self::FilesAndLibraries,
-                Self::FilesAndLibrariesV2,
-                Self::All,
-            ]
-        } else {
-            [Self::Files, Self::FilesV2, Self::Databases]
-        }
+impl From<InspectionScope> for u8 {
+    fn from(scope: InspectionScope) -> Self {
+        scope as Self
     }
+}
 
-    /// Returns the results in the form that goes with this scope.
-    pub fn response(self, found: Vec<Findings>) -> TaskResponse {
-        match self {
-            Self::All | Self::Databases => {
-                TaskResponse::Inspected(found.into_iter().map(Into::into).collect())
-            }
-            Self::FilesAndLibrariesV2 | Self::FilesV2 => {
-                TaskResponse::FoundV2(found.into_iter().map(Into::into).collect())
-            }
-            Self::FilesAndLibraries | Self::Files => TaskResponse::Found(found),
-        }
+impl TryFrom<u8> for InspectionScope {
+    type Error = DecodeError;
+
+    fn try_from(number: u8) -> Result<Self, DecodeError> {
+        let mut all = [Self::FilesAndLibraries, Self::Files].into_iter();
+        all.find(|it| *it as u8 == number).ok_or(DecodeError)
     }
 }
 
@@ -182,72 +163,22 @@ pub enum EphemeralKind {
     File,
 }
 
-/// The form of [`Findings`] in release 0.8.0.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FindingsV2 {
-    task: String,
-    ephemeral_paths: Vec<EphemeralPath>,
-    written_while_serving: Option<String>,
-    replaced_library: Option<String>,
-    undeclared_ports: Vec<u16>,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::task_calls::{TaskCall, TaskResponse};
 
-impl From<Findings> for FindingsV2 {
-    fn from(found: Findings) -> Self {
-        Self {
-            task: found.task,
-            ephemeral_paths: found.ephemeral_paths,
-            written_while_serving: found.written_while_serving,
-            replaced_library: found.replaced_library,
-            undeclared_ports: found.undeclared_ports,
+    #[test]
+    fn variants_keep_their_numbers() {
+        use InspectionScope::{Files, FilesAndLibraries};
+        for (scope, number) in [(FilesAndLibraries, 4), (Files, 5)] {
+            let tasks = Vec::new();
+            let call = TaskCall::Inspect(InspectionCall { tasks, scope });
+            assert_eq!(call.encode(), [0, 6, 0, number]);
+            assert_eq!(TaskCall::decode(&call.encode()), Ok(call));
         }
-    }
-}
-
-impl From<FindingsV2> for Findings {
-    fn from(found: FindingsV2) -> Self {
-        Self {
-            task: found.task,
-            ephemeral_paths: found.ephemeral_paths,
-            written_while_serving: found.written_while_serving,
-            replaced_library: found.replaced_library,
-            undeclared_ports: found.undeclared_ports,
-            ..Self::default()
-        }
-    }
-}
-
-/// The form of [`Findings`] before release 0.8.0.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Inspection {
-    /// The task ID.
-    pub task: String,
-    /// A SQLite database that the task has written, and that is lost when the task is replaced.
-    pub database: Option<String>,
-    /// A library or program of the host that was replaced after the task loaded it.
-    pub replaced_library: Option<String>,
-}
-
-impl From<Findings> for Inspection {
-    fn from(found: Findings) -> Self {
-        Self {
-            database: found.database().cloned(),
-            task: found.task,
-            replaced_library: found.replaced_library,
-        }
-    }
-}
-
-impl From<Inspection> for Findings {
-    fn from(found: Inspection) -> Self {
-        let kind = EphemeralKind::Database;
-        Self {
-            task: found.task,
-            ephemeral_paths: Vec::from_iter(
-                found.database.map(|path| EphemeralPath { kind, path }),
-            ),
-            replaced_library: found.replaced_library,
-            ..Self::default()
-        }
+        assert_eq!(TaskCall::decode(&[0, 6, 0, 3]), Err(DecodeError));
+        assert_eq!(TaskResponse::Found(Vec::new()).encode(), [0, 7, 0]);
+        assert_eq!(TaskResponse::decode(&[0, 6, 0]), Err(DecodeError));
     }
 }

@@ -1,7 +1,6 @@
-//! Extensions of log calls since 0.4.0: times and unfinished lines.
+//! Extensions of log calls: times and unfinished lines.
 //!
-//! They follow the frozen message as a trailer. Older schedulers and agents ignore trailing bytes and respond without a
-//! trailer, so mixed versions need no negotiation.
+//! They follow the frozen message as a trailer.
 
 use crate::task_calls::TaskLog;
 use serde::de::DeserializeOwned;
@@ -23,8 +22,6 @@ pub struct LogOptions {
 
 impl LogOptions {
     /// For output that becomes part of a message or a page. The agent masks the task's secrets in it.
-    ///
-    /// COMPAT: 0.5.0 quotes with these options too, while its `task logs` asks for partial lines.
     pub const QUOTED: Self = Self {
         partial_lines: false,
         times: false,

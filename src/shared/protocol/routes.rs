@@ -19,10 +19,9 @@ pub struct RouteTable {
     pub routes: Vec<Route>,
     /// Whether hosts close the task ports behind the routes to other machines.
     pub closes_task_ports: bool,
-    /// The fingerprint of the agent key. It requests a [`ContactReport`], which older schedulers reject.
+    /// The fingerprint of the agent key. It requests a [`ContactReport`].
     pub agent_key: Option<String>,
-    /// The hosts that may open links, and to which closed task ports stay open. Empty without routes. An agent of 0.6.0
-    /// admits only [`Route::peers`].
+    /// The hosts that may open links, and to which closed task ports stay open. Empty without routes.
     pub hosts: Vec<Peer>,
     /// The ports of jobs without tasks, which no other program may take.
     pub kept_ports: BTreeMap<u16, KeptPort>,
@@ -46,8 +45,8 @@ pub struct Route {
     pub exposed: ExposedPort,
     /// The targets for new connections. Connections to any other task are drained.
     pub backends: Vec<Backend>,
-    /// Further targets that only their own host can connect to, and that agents without links must not see: tasks with
-    /// a private network and, as fallbacks, running tasks that were not ready at their last report.
+    /// Further targets that only their own host can connect to: tasks with a private network and, as fallbacks,
+    /// running tasks that were not ready at their last report.
     pub linked: Vec<Backend>,
     /// The hosts that connect to the job's task ports directly, even if these are closed.
     pub peers: Vec<Peer>,

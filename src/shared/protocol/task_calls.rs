@@ -79,10 +79,14 @@ pub enum TaskResponse {
     /// The task's host is unreachable for this reason. A retry may succeed.
     Unreachable(String),
     Observed(ObserverReply),
-    Inspected(Vec<crate::inspection::Inspection>),
-    FoundV2(Vec<crate::inspection::FindingsV2>),
+    Inspected(Retired),
+    FoundV2(Retired),
     Found(Vec<crate::inspection::Findings>),
 }
+
+/// The content of a variant that only keeps the numbers of later ones. It has no values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Retired {}
 
 /// An output stream of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -102,8 +106,7 @@ pub struct LogQuery {
     pub process: Option<String>,
     /// The stream to read, or `None` for both.
     pub output: Option<Output>,
-    /// Whether the caller reads to the end instead of following, and therefore accepts unfinished lines. Before 0.4.0,
-    /// agents then read each log to its end before the next one.
+    /// Whether the caller reads to the end instead of following, and therefore accepts unfinished lines.
     pub one_by_one: bool,
     /// How long to wait for new output, in milliseconds.
     pub wait_ms: u32,
@@ -222,8 +225,7 @@ pub enum Work {
     Pack(String),
     /// Read a tar archive with a single file or directory, and copy that to this path as `cp -r` does.
     Unpack(String),
-    /// Report that the client is alive, and wait for `wait_ms`. Cancelling the call reports that it may be gone. Before
-    /// 0.4.0, schedulers and agents reject this variant and the next; the client then uses [`Work::Continue`].
+    /// Report that the client is alive, and wait for `wait_ms`. Cancelling the call reports that it may be gone.
     KeepAlive,
     /// Terminate the command and discard its output. Waits up to `wait_ms` for its processes to exit.
     Close,

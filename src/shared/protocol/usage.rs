@@ -1,10 +1,9 @@
 //! The agent's report on the resource usage of its tasks and the condition of its host.
 //!
-//! An agent with [`Hello::reports_usage`](crate::agent::Hello::reports_usage) sends one in reply to each
-//! [`Order::ReportUsage`](crate::agent::Order::ReportUsage). After the first order on a connection, it also sends one
-//! every [`REPORT_INTERVAL`], and shortly after a task starts or exits, one of its processes fails or restarts, or its
-//! probe result changes. A host that forwards requests reports more often. Reports are not acknowledged and never
-//! enter the log.
+//! An agent sends one in reply to each [`Order::ReportUsage`](crate::agent::Order::ReportUsage). After the first order
+//! on a connection, it also sends one every [`REPORT_INTERVAL`], and shortly after a task starts or exits, one of its
+//! processes fails or restarts, or its probe result changes. A host that forwards requests reports more often. Reports
+//! are not acknowledged and never enter the log.
 
 use aurora_base::clock::Timestamp;
 use aurora_base::tagged_struct;
@@ -46,7 +45,7 @@ pub struct UsageReport {
     pub certificate_expiry: Option<Timestamp>,
     /// The tasks whose executor is running.
     pub tasks: Vec<TaskSample>,
-    /// The memory that new processes can get without swapping; `None` before release 0.7.0.
+    /// The memory that new processes can get without swapping, if it is known.
     pub available_memory_bytes: Option<u64>,
     /// The domains whose certificate on this host is missing or about to expire.
     pub certificate_faults: BTreeMap<String, CertificateFault>,
@@ -104,7 +103,7 @@ pub struct DiskSpace {
     /// The total size.
     pub total_bytes: u64,
     pub free_inodes: u64,
-    /// Zero if the file system has no limit on inodes, and before release 0.8.0.
+    /// Zero if the file system has no limit on inodes.
     pub total_inodes: u64,
     /// The task that uses the most disk space or the most inodes, whichever resource is scarcer.
     pub largest_task: Option<TaskFiles>,
@@ -173,7 +172,7 @@ pub struct TaskSample {
     /// Why the last probe failed, while the task is starting or not ready. It may quote the task.
     pub last_probe: Option<String>,
     pub build: Option<BuildIdentity>,
-    /// A database that the task has written outside its data directories. Release 0.8.0 also sends other files here.
+    /// A database that the task has written outside its data directories.
     pub database: Option<String>,
     /// If there is no `database`, another path outside the data directories that the task has written while serving.
     pub written_file: Option<String>,
@@ -192,7 +191,7 @@ pub struct ProcessFailure {
     pub exit: Option<Exit>,
     /// Start time of the current run, on the same clock; `None` until the process is restarted.
     pub restarted_at: Option<Timestamp>,
-    /// The longest repeated run among those failures; `None` for the first failure, and before release 0.7.0.
+    /// The longest repeated run among those failures; `None` for the first failure.
     pub ran_secs: Option<u64>,
 }
 

@@ -89,20 +89,12 @@ async fn request_inspection(
     tasks: Vec<String>,
     scope: InspectionScope,
 ) -> Option<Vec<Findings>> {
-    for scope in scope.with_fallbacks() {
-        let tasks = tasks.clone();
-        let request = TaskCall::Inspect(InspectionCall { tasks, scope });
-        let bytes = call(agent.clone(), request.encode(), IDLE_TIMEOUT)
-            .await
-            .ok()?;
-        match TaskResponse::decode(&bytes).ok()? {
-            TaskResponse::Found(found) => return Some(found),
-            TaskResponse::FoundV2(old) => return Some(old.into_iter().map(Into::into).collect()),
-            TaskResponse::Inspected(old) => return Some(old.into_iter().map(Into::into).collect()),
-            _ => {}
-        }
+    let request = TaskCall::Inspect(InspectionCall { tasks, scope });
+    let bytes = call(agent, request.encode(), IDLE_TIMEOUT).await.ok()?;
+    match TaskResponse::decode(&bytes).ok()? {
+        TaskResponse::Found(found) => Some(found),
+        _ => None,
     }
-    None
 }
 
 impl Api {

@@ -157,9 +157,8 @@ fn task_that_fills_the_disk_unseen_is_stopped() {
     let deploy = |name: &str, kind: &str, command: &str, status| {
         let fields = format!("role='{}', name='{name}', disk='2MB'", role());
         let settings = "update_config=UpdateConfig(watch_secs=1)";
-        let source = format!(
-            "edition = 2\njobs = [{kind}({fields}, command='{command}; exec sleep 600', {settings})]"
-        );
+        let source =
+            format!("jobs = [{kind}({fields}, command='{command}; exec sleep 600', {settings})]");
         deploy_once_it_fits(&world, &source, status)
     };
     deploy(

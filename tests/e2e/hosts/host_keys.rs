@@ -549,7 +549,7 @@ fn rotation_waits_for_a_host_without_a_key() {
     world.start_scheduler();
     world.wait_for_leader();
     let (world, port) = (&world, world.peer_port);
-    // Without a usable key file, it connects as agents of 0.5.0 do.
+    // Without a usable key file, it proves only the agent key.
     fs::create_dir_all(world.path("old/host.key")).unwrap();
     fs::write(world.path("old/agent_id"), "old\n").unwrap();
     let [old, _gone] = ["old", "gone"].map(|host| worker(world, host, port));

@@ -9,6 +9,7 @@ pub(crate) mod join;
 pub(crate) mod keys;
 pub(crate) mod links;
 pub(crate) mod maintenance;
+pub(crate) mod other_releases;
 pub(crate) mod outage;
 pub(crate) mod rename;
 pub(crate) mod settings;

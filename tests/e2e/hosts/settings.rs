@@ -3,8 +3,8 @@
 
 use super::cluster_backup::await_problem;
 use super::join::{AS_USER, Host, Network};
+use aurora_harness::engine;
 use aurora_harness::world::{text, wait};
-use aurora_harness::{engine, releases};
 
 const SET: &str = "aurora setting set";
 const CERTIFICATE: &str = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=one \
@@ -65,7 +65,7 @@ fn settings_replace_copied_flags_but_not_those_of_an_operator() {
         &two,
         "flags on one differ from the cluster's settings: max_tasks_per_job",
     );
-    let pair = job(&two, "pair", "instances=2") + " --dry-run";
+    let pair = job(&two, "pair", "instances=2, isolate=False") + " --dry-run";
     two.rejects(&pair, "between 1 and 1");
     one.ok("systemctl stop aurora-scheduler");
     two.ok(&pair);
@@ -111,7 +111,7 @@ fn invalid_settings_are_rejected() {
 }
 
 #[test]
-fn tasks_follow_a_setting_and_an_old_agent_is_reported_to_the_new_webhook() {
+fn tasks_and_notifications_follow_a_setting() {
     let Some(network) = Network::new() else {
         return;
     };
@@ -128,17 +128,11 @@ fn tasks_follow_a_setting_and_an_old_agent_is_reported_to_the_new_webhook() {
     one.ok(&format!(
         "echo http://127.0.0.1:9000/hook | {SET} notify_url"
     ));
-    let directory = aurora_testkit::temp_dir("old-agent");
-    let old = releases::install("7180edc", directory.path());
-    one.ok(&format!(
-        "{} agent -hostname=old -work_dir=/run/old -observer_port=-1 > /run/old.log 2>&1 &",
-        old.display()
-    ));
+    one.ok("aurora agent -hostname=own -work_dir=/run/own -observer_port=-1 -task_nofile=99 > /run/own.log 2>&1 &");
     await_problem(
         &one,
-        "the agent on old is too old to apply the cluster's settings: task_nofile",
+        "flags on own differ from the cluster's settings: task_nofile",
     );
-    one.create_job("old");
     wait("the notification", || {
         one.ok("cat /run/requests").contains("POST /hook")
     });

@@ -55,7 +55,7 @@ def job(name, seconds, **fields):
   if 'expose' in fields:
     script += 'python3 -m http.server $PORT & '
   return Service(role='{role}', name=name, command=script + 'while :; do sleep 0.1; done', **fields,
-                 update_config=UpdateConfig(watch_secs=1))
+                 isolate=False, update_config=UpdateConfig(watch_secs=1))
 jobs = [job('db', 0, data=Data('db'), expose=Expose('sql', {port})),
         job('site', 1, data=Data('uploads'), expose=Expose('http', {site}, check='/')),
         job('worker', {worker_secs}, stop_timeout_secs=60)]"#,

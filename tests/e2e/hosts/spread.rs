@@ -12,8 +12,7 @@ use std::collections::BTreeSet;
 fn stacked_service_is_reported_and_the_remedy_spreads_it() {
     let world = started("not-spread");
     let source = format!(
-        "edition = 2
-job = Service(role='{}', instances=2, command='exec python3 -m http.server $PORT',
+        "job = Service(role='{}', instances=2, command='exec python3 -m http.server $PORT',
               update_config=UpdateConfig(watch_secs=1))
 jobs = [job(name='web', expose={}), job(name='bound', command='exec sleep 600', constraints={{'host': '127.0.0.1'}})]",
         role(),

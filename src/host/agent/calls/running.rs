@@ -306,8 +306,7 @@ impl RunningCommand {
         state.signals = signal.map_or(state.signals, |(number, _)| number);
         drop(state);
         let signal = signal.and_then(|(_, signal)| Signal::try_from(signal).ok());
-        // Older clients interrupt a copy with a signal.
-        if call.work == Work::Close || (signal.is_some() && self.process.is_copy()) {
+        if call.work == Work::Close {
             self.close();
         } else if let Some(signal) = signal {
             self.process.signal(signal);

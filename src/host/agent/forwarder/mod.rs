@@ -189,11 +189,7 @@ impl Supervisor {
     fn enforced_key(&self) -> Option<String> {
         let key = self.table.as_ref()?.agent_key.clone()?;
         // Check every socket, because a forwarder that did not accept its configuration is missing from `processes`.
-        let is_current = |name: &String| {
-            self.processes
-                .get(name)
-                .is_some_and(|it| it.identifies_hosts)
-        };
+        let is_current = |name: &String| self.processes.contains_key(name);
         let names = process::sockets(&self.directory);
         (self.keys.has_only(&key) && names.iter().all(is_current)).then_some(key)
     }
@@ -343,11 +339,9 @@ impl Supervisor {
             targets,
             keys: self.keys.shared(),
             hosts: hosts.into_values().collect(),
-            // Send `guard` only to this release's forwarder. One of 0.6.0, which stays active if the new one cannot
-            // start, would reject the message.
-            guard: guard.filter(|_| active == process::socket_name(&self.executable).ok()),
+            guard,
         };
-        is_complete &= self.configure(table, &current, active).await;
+        is_complete &= self.configure(&current, active).await;
         let (unreachable, mut retry_at) = self.reachability.update(&current.routes);
         if !is_complete || !blocked.is_empty() {
             retry_at = retry_at.min(clock::now() + timeouts::FORWARDER_RETRY_INTERVAL);
@@ -357,34 +351,18 @@ impl Supervisor {
     }
 
     /// Sends the configuration to every forwarder, and the listeners to the `active` one. Returns whether all took it.
-    async fn configure(
-        &mut self,
-        table: &RouteTable,
-        current: &Configuration,
-        active: Option<String>,
-    ) -> bool {
+    async fn configure(&mut self, current: &Configuration, active: Option<String>) -> bool {
         let mut is_complete = true;
         // ORDER: the new forwarder accepts before the old one stops.
         let mut names: Vec<String> = self.processes.keys().cloned().collect();
         names.sort_by_key(|name| Some(name) != active.as_ref());
-        let successor = active.as_ref().and_then(|it| self.processes.get(it));
-        let none = Listeners::default();
-        let relay = if successor.is_some_and(|it| it.detects_remote_clients) {
-            &self.listeners
-        } else {
-            &none
-        };
         for name in names {
             let listeners = (Some(&name) == active.as_ref()).then_some(&self.listeners);
             let Some(process) = self.processes.get_mut(&name) else {
                 continue;
             };
-            let mut configuration = current.clone();
-            if !process.detects_remote_clients {
-                configuration.routes = routes::relay(table, &current.routes, relay);
-            }
             if let Err(error) = process
-                .configure(configuration, listeners, &self.networks)
+                .configure(current.clone(), listeners, &self.networks)
                 .await
             {
                 log::debug!("cannot configure forwarder {name}: {error}");
@@ -428,7 +406,17 @@ impl Supervisor {
             match Process::adopt(&self.directory, &name).await {
                 Ok(Some((process, listeners))) => {
                     self.listeners.adopt(listeners, process.link_port);
-                    self.processes.insert(name, process);
+                    if process.identifies_hosts {
+                        self.processes.insert(name, process);
+                        continue;
+                    }
+                    // The agent holds its listeners now, so new clients wait for the current forwarder.
+                    log::warn!(
+                        "stopping an unsupported forwarder; its open connections are closed"
+                    );
+                    process.stop().await;
+                    // The next attempt removes its socket.
+                    is_complete = false;
                 }
                 Ok(None) => {}
                 Err(error) => {

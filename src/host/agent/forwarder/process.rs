@@ -45,9 +45,7 @@ pub(super) struct Configuration {
 /// A running forwarder. Dropping this leaves it running.
 pub(super) struct Process {
     socket: Async<OwnedFd>,
-    /// False for 0.5.0, which connects from loopback for every client.
-    pub(super) detects_remote_clients: bool,
-    /// False up to 0.6.0, which knows only the shared key, and cannot close the links of a removed host.
+    /// False for an executable up to 0.6.0, which may still be running. It cannot close the links of a removed host.
     pub(super) identifies_hosts: bool,
     /// The port on which it accepted links when the agent connected.
     pub(super) link_port: Option<u16>,
@@ -109,19 +107,17 @@ impl Process {
 
     async fn read_greeting(socket: OwnedFd) -> io::Result<(Self, Vec<TcpListener>)> {
         let (socket, mut listeners) = (Async::new(socket)?, Vec::new());
-        let (mut detects_remote_clients, mut link_port) = (false, None);
-        let mut identifies_hosts = false;
+        let (mut identifies_hosts, mut link_port) = (false, None);
         loop {
             match with_timeout(socket.read_with(|it| control::receive(it, &mut listeners))).await? {
                 Message::Commit => break,
                 Message::Keys(_) => identifies_hosts = true,
                 Message::LinkPort(port) => link_port = Some(port),
-                message => detects_remote_clients |= message == Message::DetectsRemoteClients,
+                _ => {}
             }
         }
         let process = Self {
             socket,
-            detects_remote_clients,
             identifies_hosts,
             link_port,
             sent: None,
@@ -162,10 +158,8 @@ impl Process {
             stops,
         } = &next.configuration;
         self.send(&Message::Keys(keys.clone()), &[]).await?;
-        if self.identifies_hosts {
-            for part in hosts.chunks(HOSTS_PER_MESSAGE) {
-                self.send(&Message::Hosts(part.to_vec()), &[]).await?;
-            }
+        for part in hosts.chunks(HOSTS_PER_MESSAGE) {
+            self.send(&Message::Hosts(part.to_vec()), &[]).await?;
         }
         if let Some(guard) = listeners.and(guard.as_ref()) {
             self.send(&Message::Guard, &[guard.socket.as_fd()]).await?;

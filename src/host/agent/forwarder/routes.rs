@@ -1,14 +1,13 @@
 //! Translates the leader's route table for the forwarder.
 
 use super::keys::Hosts;
-use super::listeners::Listeners;
 use super::local::Targets;
 use super::resolver::Resolver;
 use aurora_forwarder::control;
 use aurora_model::AgentId;
 use aurora_protocol::routes::{Backend, Peer, RouteTable};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 /// Completes the backends whose agent the leader does not know, from the previous table. Others are dropped, because
 /// their traffic could only go in clear text.
@@ -137,38 +136,4 @@ pub(super) fn resolve(
         });
     }
     (routes, is_complete)
-}
-
-/// Returns the routes for a forwarder of 0.5.0, whose keep-alive clients may stay for days. Between two requests it
-/// moves them to the active forwarder, which treats those of public ports as remote.
-pub(super) fn relay(
-    table: &RouteTable,
-    routes: &[control::Route],
-    listeners: &Listeners,
-) -> Vec<control::Route> {
-    let mut routes = routes.to_vec();
-    for (route, original) in routes.iter_mut().zip(&table.routes) {
-        // A PROXY header has the client's real address, which the relay would lose.
-        let has_header = route.backends.iter().any(|it| it.uses_proxy_protocol);
-        match listeners.is_public(route.port).filter(|_| !has_header) {
-            Some(is_public) => {
-                let ip = if is_public {
-                    control::RELAY
-                } else {
-                    Ipv4Addr::LOCALHOST
-                };
-                route.backends = vec![control::Backend::at((ip, route.port).into())];
-            }
-            None => {
-                let is_linked = |it: &control::Backend| {
-                    original
-                        .linked
-                        .iter()
-                        .any(|linked| Some(&linked.task) == it.task.as_ref())
-                };
-                route.backends.retain(|it| !is_linked(it));
-            }
-        }
-    }
-    routes
 }

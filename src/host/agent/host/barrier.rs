@@ -15,7 +15,7 @@ fn set_mode(parent: &Path, mode: u32) -> io::Result<()> {
     fs::set_permissions(parent, Permissions::from_mode(mode))
 }
 
-/// Whether all users can enter a parent, as before release 0.7.0.
+/// Whether all users can enter a parent, as in a work directory from before 0.7.0.
 pub(super) fn is_open(parent: &Path) -> bool {
     parent.metadata().is_ok_and(|it| it.mode() & 0o001 != 0)
 }
@@ -52,7 +52,6 @@ pub(super) fn admit(parent: &Path, uid: u32, gid: u32, access: Access) -> io::Re
 pub(super) fn admit_nobody(parent: &Path) -> io::Result<()> {
     chown(parent, None, Some(0))?;
     acl::remove(parent)?;
-    // COMPAT: release 0.6.0 reopens a data directory's parent only if it has this mode.
     set_mode(parent, 0o710)
 }
 

@@ -111,9 +111,7 @@ impl SupportMonitor {
         if let Err(error) = run_probe(executor, root::PROBE_VIEW, tasks_dir) {
             add(
                 Capability::HostView,
-                format!(
-                    "the builds of edition 2 need a mount namespace: {error}. {need}, or set build_once=False"
-                ),
+                format!("builds need a mount namespace: {error}. {need}, or set build_once=False"),
             );
         }
     }

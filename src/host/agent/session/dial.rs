@@ -2,8 +2,7 @@
 //!
 //! A follower replies with the leader's address, if known, and keeps the connection open. It notifies the agent when
 //! the leader changes, and welcomes the agent as soon as it becomes the leader itself. An agent therefore learns of a
-//! new leader directly from that leader, even if the old one has stopped responding. Older schedulers close the
-//! connection after a rejection, and are dialed again.
+//! new leader directly from that leader, even if the old one has stopped responding.
 
 use super::wire::{LinkError, flush_with_timeout};
 use super::{OfferState, SessionConfig, SessionStatus, hello};
@@ -18,9 +17,7 @@ use aurora_net::keyring::Renewal;
 use aurora_net::keys::{KeyKind, SecretKey};
 use aurora_net::noise::HandshakeError;
 use aurora_net::rt;
-use aurora_protocol::agent::{
-    AgentMessage, MESSAGE_BYTES_MAX, Membership, SchedulerMessage, Version,
-};
+use aurora_protocol::agent::{AgentMessage, MESSAGE_BYTES_MAX, Membership, SchedulerMessage};
 use aurora_protocol::routes::RouteTable;
 use futures_lite::FutureExt;
 use smol::net::TcpStream;
@@ -43,12 +40,19 @@ pub(super) struct LeaderConnection {
     pub(super) membership: Option<Membership>,
     /// Whether it leads another cluster, in which the agent is only a guest: see [`super::search`].
     pub(super) is_guest: bool,
-    /// Whether it supports host keys.
-    pub(super) proves_host: bool,
+    /// As in its welcome.
+    pub(super) feature_level: u32,
     pub(super) connection: Connection,
-    pub(super) version: Version,
     /// The offer that was sent to it.
     pub(super) sent_offer: OfferState,
+}
+
+impl LeaderConnection {
+    /// Whether the leader has sent nothing that only a supported release sends.
+    pub(super) fn may_be_outdated(&self) -> bool {
+        let membership = self.membership.as_ref();
+        self.feature_level == 0 && membership.is_none_or(|it| it.public_networks.is_none())
+    }
 }
 
 /// An event from a scheduler connection.
@@ -123,7 +127,7 @@ impl<R: TaskRunner> Dialer<R> {
                 delay = Duration::ZERO;
             }
             let mut has_waited = false;
-            let event = match self.negotiate(&mut has_waited).await {
+            let event = match self.dial(&mut has_waited).await {
                 Ok(welcomed) => DialEvent::Welcomed(Box::new(welcomed)),
                 Err(reason) => DialEvent::Failed {
                     scheduler: self.scheduler.clone(),
@@ -160,29 +164,14 @@ impl<R: TaskRunner> Dialer<R> {
         drop(self.events.send(event).await);
     }
 
-    /// Tries version 2 of the protocol, then version 1. Nothing is cached: the scheduler may have been upgraded.
-    async fn negotiate(&self, has_waited: &mut bool) -> Result<LeaderConnection, LinkError> {
-        match self.dial_with_version(Version::V2, has_waited).await {
-            Err(LinkError::NoReply(_)) => self.dial_with_version(Version::V1, has_waited).await,
-            outcome => outcome,
-        }
-    }
-
     /// Connects, sends the hello, and waits for a welcome for as long as the scheduler keeps the connection open.
-    async fn dial_with_version(
-        &self,
-        version: Version,
-        has_waited: &mut bool,
-    ) -> Result<LeaderConnection, LinkError> {
+    async fn dial(&self, has_waited: &mut bool) -> Result<LeaderConnection, LinkError> {
         let timeout = self.config.timing.connect;
-        let (mut connection, proves_host) = self.connect().await?;
+        let mut connection = self.connect().await?;
         let sent_offer = self.status.offering();
-        let frames = hello(&self.runner, &self.config, &sent_offer).greeting(version);
-        let (Some(frames), Some(beat)) = (frames, AgentMessage::Heartbeat.encode(version)) else {
-            return Err(LinkError::WriteTimeout);
-        };
-        frames.iter().for_each(|it| connection.writer.feed(it));
-        flush_with_timeout(&mut connection.writer, timeout).await?;
+        let hello = hello(&self.runner, &self.config, &sent_offer);
+        let hello = AgentMessage::Hello(Box::new(hello));
+        self.send(&mut connection, &hello).await?;
         let mut rejection: Option<String> = None;
         let (mut missed_heartbeats, mut membership) = (0, None);
         loop {
@@ -192,7 +181,7 @@ impl<R: TaskRunner> Dialer<R> {
             };
             let bytes = match rt::timeout(limit, connection.reader.receive()).await {
                 Ok(Ok(bytes)) => bytes,
-                // An older scheduler, or one that rejects the agent, closes the connection after sending the reason.
+                // A scheduler that rejects the agent, closes the connection after sending the reason.
                 Ok(Err(error)) => {
                     return Err(rejection.map_or(LinkError::NoReply(error), LinkError::Rejected));
                 }
@@ -201,8 +190,7 @@ impl<R: TaskRunner> Dialer<R> {
                 }
                 Err(_) => {
                     missed_heartbeats += 1;
-                    connection.writer.feed(&beat);
-                    flush_with_timeout(&mut connection.writer, timeout).await?;
+                    self.send(&mut connection, &AgentMessage::Heartbeat).await?;
                     continue;
                 }
             };
@@ -220,7 +208,11 @@ impl<R: TaskRunner> Dialer<R> {
                             .await;
                     }
                 }
-                SchedulerMessage::Welcome { term, read_policy } => {
+                SchedulerMessage::Welcome {
+                    term,
+                    read_policy,
+                    feature_level,
+                } => {
                     let highest = self.runner.highest_term();
                     if term < highest {
                         return Err(LinkError::Deposed { term, highest });
@@ -229,11 +221,11 @@ impl<R: TaskRunner> Dialer<R> {
                         scheduler: self.scheduler.clone(),
                         term,
                         read_policy,
+                        feature_level,
                         membership,
                         is_guest: false,
-                        proves_host,
+
                         connection,
-                        version,
                         sent_offer,
                     });
                 }
@@ -244,27 +236,27 @@ impl<R: TaskRunner> Dialer<R> {
         }
     }
 
-    /// Also returns whether the connection proves the host key.
-    async fn connect(&self) -> Result<(Connection, bool), LinkError> {
+    async fn send(&self, to: &mut Connection, message: &AgentMessage) -> Result<(), LinkError> {
+        to.writer
+            .feed(&message.encode().ok_or(LinkError::WriteTimeout)?);
+        flush_with_timeout(&mut to.writer, self.config.timing.connect).await
+    }
+
+    async fn connect(&self) -> Result<Connection, LinkError> {
         use HandshakeError::{Closed, Io, WrongKey};
         loop {
             let (keys, file_error) = self.config.key.candidates();
             for key in keys {
-                let host = self.config.key.host();
-                let mut proves_host = host.is_some();
-                let mut connected = self.connect_with(&key.clone().with_host(host)).await;
-                // A scheduler before 0.6.0 closes a connection that offers a host key, so retry without it.
-                if proves_host
-                    && matches!(connected, Err(ConnectionError::Handshake(Closed | Io(_))))
-                {
-                    (connected, proves_host) = (self.connect_with(&key).await, false);
-                }
-                match connected {
+                let with_host = key.clone().with_host(self.config.key.host());
+                match self.connect_with(&with_host).await {
                     Ok(connection) => {
                         self.config.key.set_accepted(key);
-                        return Ok((connection, proves_host));
+                        return Ok(connection);
                     }
                     Err(ConnectionError::Handshake(WrongKey(_))) => {}
+                    Err(error @ ConnectionError::Handshake(Closed | Io(_))) => {
+                        return Err(LinkError::HandshakeClosed(error));
+                    }
                     Err(error) => return Err(error.into()),
                 }
             }

@@ -27,8 +27,6 @@ struct State {
     /// This agent's own key, and the file of its ticket.
     host: Option<(Arc<HostKey>, PathBuf)>,
     ticket: Option<SecretKey>,
-    /// Whether the current leader supports host keys.
-    proves_host: bool,
 }
 
 impl From<SecretKey> for AgentKey {
@@ -51,7 +49,7 @@ impl AgentKey {
         }
     }
 
-    /// Uses the host key in `work_dir`. Without one, the agent connects as older agents do.
+    /// Uses the host key in `work_dir`. Without one, the agent proves only the agent key.
     pub(crate) fn open_host(&self, work_dir: &Path) {
         match crate::host::open_host_key(work_dir) {
             Ok(key) => self.set_host(key.into(), work_dir),
@@ -103,25 +101,19 @@ impl AgentKey {
     /// Returns the key for further connections to the leader.
     pub(crate) fn accepted(&self) -> Option<SecretKey> {
         let (host, state) = (self.host(), self.state.lock());
-        Some(
-            state
-                .accepted
-                .clone()?
-                .with_host(host.filter(|_| state.proves_host)),
-        )
+        Some(state.accepted.clone()?.with_host(host))
     }
 
     pub(super) fn set_accepted(&self, key: SecretKey) {
         self.state.lock().accepted = Some(key);
     }
 
-    /// Notes a new leader, and stores the ticket that it has sent.
-    pub(super) async fn set_leader(&self, proves_host: bool, ticket: Option<SecretValue>) {
+    /// Stores the ticket that a new leader has sent.
+    pub(super) async fn set_ticket(&self, ticket: Option<SecretValue>) {
         let bytes = ticket.and_then(|it| <[u8; 32]>::try_from(it.0.as_slice()).ok());
         let ticket = bytes.map(|it| SecretKey::from_bytes(KeyKind::Token, it));
         let file = {
             let mut state = self.state.lock();
-            state.proves_host = proves_host;
             state.ticket = ticket.clone().or(state.ticket.take());
             state.host.as_ref().map(|(_, file)| file.clone())
         };

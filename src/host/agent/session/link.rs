@@ -15,7 +15,7 @@ use aurora_model::TaskReport;
 use aurora_net::frames::{Connection, FrameReader, FrameWriter};
 use aurora_net::rt;
 use aurora_protocol::agent::{
-    AgentMessage, Membership, Order, REPORTS_PER_MESSAGE, SchedulerMessage, Version,
+    AgentMessage, Membership, Order, REPORTS_PER_MESSAGE, SchedulerMessage,
 };
 use futures_lite::{FutureExt, future};
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub(super) async fn serve<R: TaskRunner>(
     welcomed: LeaderConnection,
     change: impl Future<Output = Change>,
 ) -> CloseReason {
-    let is_guest = welcomed.is_guest;
+    let (is_guest, may_be_outdated) = (welcomed.is_guest, welcomed.may_be_outdated());
     if !is_guest && let Err(error) = order_handler::check_fence(runner, welcomed.term).await {
         return CloseReason::Lost(error);
     }
@@ -82,7 +82,6 @@ pub(super) async fn serve<R: TaskRunner>(
         waiting,
         ledger: Arc::clone(&ledger),
         timing: config.timing,
-        version: welcomed.version,
     };
     let writing = {
         let (runner, hangup) = (runner.clone(), hangup.clone());
@@ -99,6 +98,7 @@ pub(super) async fn serve<R: TaskRunner>(
         outbox: outbox.clone(),
         ledger,
         routing,
+        may_be_outdated,
         has_routes: AtomicBool::new(false),
         usage: UsageReporter::default(),
     };
@@ -226,7 +226,6 @@ struct LinkWriter {
     waiting: Receiver<Box<AgentMessage>>,
     ledger: SharedLedger,
     timing: Timing,
-    version: Version,
 }
 
 impl LinkWriter {
@@ -326,7 +325,7 @@ impl LinkWriter {
     }
 
     fn feed(&mut self, message: &AgentMessage) {
-        match message.encode(self.version) {
+        match message.encode() {
             Some(bytes) => self.writer.feed(&bytes),
             None => log::error!("dropped a message to the scheduler that exceeds the size limit"),
         }

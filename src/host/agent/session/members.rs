@@ -118,7 +118,7 @@ impl KnownMembers {
             .filter(move |it| !is_configured(it))
     }
 
-    /// Whether a scheduler belongs to another cluster. Older schedulers report none, and are trusted.
+    /// Whether a scheduler belongs to another cluster. One that reports none is trusted.
     pub(super) fn is_foreign(&self, membership: Option<&Membership>) -> bool {
         let own = &self.state.cluster;
         membership.is_some_and(|it| !own.is_empty() && !it.cluster.is_empty() && it.cluster != *own)

@@ -290,13 +290,12 @@ async fn serve_forever<R: TaskRunner>(
             search.resume(&scheduler, Duration::ZERO);
             continue;
         }
-        // An older leader in a mixed ensemble must not lift the restriction.
         if let Some(policy) = welcomed.read_policy.filter(|_| !welcomed.is_guest) {
             status.read_policy.set(policy).await;
         }
         let membership = welcomed.membership.as_ref().filter(|_| !welcomed.is_guest);
         let ticket = membership.and_then(|it| it.ticket.clone());
-        config.key.set_leader(welcomed.proves_host, ticket).await;
+        config.key.set_ticket(ticket).await;
         log::info!("connected to scheduler {scheduler}, which leads in term {term}");
         status.set(Some(&scheduler));
         let sent_offer = welcomed.sent_offer.clone();
@@ -335,41 +334,22 @@ async fn serve_forever<R: TaskRunner>(
 }
 
 fn capabilities(offering: &OfferState) -> Capabilities {
-    let probed = offering.support.capabilities;
-    // A 0.5.0 scheduler does not know `ImageUsers`, and requires `ImageProcess` with or without a Docker engine.
-    let runs_images_as_built = offering.has_engine || probed.has(Capability::ImageUsers);
-    let all = [
-        Capability::Runtime,
-        Capability::ObserverRelay,
-        Capability::FixedPorts,
+    let support = &offering.support;
+    let assumed = [
         Capability::PrivilegedPorts,
-        Capability::StopTimeout,
-        Capability::Init,
-        Capability::DataIdentity,
-        Capability::SourceDeploy,
-        Capability::HttpPorts,
-        Capability::BuildSteps,
-        Capability::Probes,
-        Capability::DataLinks,
-        Capability::DataSources,
-        Capability::CleanWorkdir,
-        Capability::Databases,
         Capability::HostView,
         Capability::Isolation,
-        Capability::BlockedTraffic,
         Capability::Recovery,
     ];
-    all.into_iter()
+    assumed
+        .into_iter()
         .chain(offering.has_engine.then_some(Capability::Docker))
-        .filter(|it| !offering.support.obstacles.contains_key(&(*it as u32)))
-        .chain(runs_images_as_built.then_some(Capability::ImageProcess))
-        .chain(
-            offering
-                .support
-                .is_quickstart
-                .then_some(Capability::Isolation),
+        .filter(|it| !support.obstacles.contains_key(&(*it as u32)))
+        .chain(support.is_quickstart.then_some(Capability::Isolation))
+        .fold(
+            support.capabilities.union(Capabilities::OWN_AGENT),
+            Capabilities::with,
         )
-        .fold(probed, Capabilities::with)
 }
 
 fn public_addresses() -> Vec<String> {

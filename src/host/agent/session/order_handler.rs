@@ -10,8 +10,9 @@ use async_channel::Sender;
 use aurora_base::clock;
 use aurora_model::{AgentSession, LaunchOrder, TaskId, TaskReport, TaskState, TaskTraffic};
 use aurora_net::rt;
-use aurora_protocol::agent::{AgentMessage, Order, UNKNOWN_TASK_SEQUENCE};
+use aurora_protocol::agent::{AgentMessage, OLDEST_RELEASE, Order, UNKNOWN_TASK_SEQUENCE};
 use std::collections::BTreeMap;
+use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
@@ -28,6 +29,17 @@ pub(super) async fn check_fence(runner: &impl TaskRunner, term: u64) -> Result<(
     Ok(())
 }
 
+/// Only a warning: such a leader does not state its version, and one of 0.9.0 may send the same messages.
+fn warn_about_outdated_leader() {
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        log::warn!(
+            "the leader seems to be older than {OLDEST_RELEASE}, which this agent does not support; tasks keep \
+             running. Upgrade the schedulers"
+        );
+    });
+}
+
 /// Executes the orders of one connection.
 pub(super) struct OrderHandler<'a, R> {
     pub(super) runner: &'a R,
@@ -36,6 +48,8 @@ pub(super) struct OrderHandler<'a, R> {
     pub(super) outbox: Sender<Box<AgentMessage>>,
     pub(super) ledger: SharedLedger,
     pub(super) routing: &'a Routing,
+    /// See [`super::dial::LeaderConnection::may_be_outdated`].
+    pub(super) may_be_outdated: bool,
     /// Whether this connection has delivered a route table.
     pub(super) has_routes: AtomicBool,
     pub(super) usage: UsageReporter,
@@ -61,6 +75,9 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
                 Ok(())
             }
             Order::Housekeeping(inputs) => {
+                if self.may_be_outdated && inputs.built_jobs.is_none() {
+                    warn_about_outdated_leader();
+                }
                 self.runner.set_housekeeping(inputs);
                 Ok(())
             }

@@ -22,7 +22,7 @@ impl UsageReporter {
         self.requests.signal();
     }
 
-    /// Never returns. Sends nothing before the first request, because older schedulers reject reports.
+    /// Never returns. Sends nothing before the first request.
     pub(super) async fn run<T>(
         &self,
         runner: &impl TaskRunner,

@@ -4,7 +4,7 @@ use crate::host::HostError;
 use aurora_net::frames::{ConnectionError, FrameReader, FrameWriter};
 use aurora_net::keys::KeyError;
 use aurora_net::rt;
-use aurora_protocol::agent::{ProtoError, SchedulerMessage};
+use aurora_protocol::agent::{OLDEST_RELEASE, ProtoError, SchedulerMessage};
 use std::time::Duration;
 use thiserror::Error;
 
@@ -17,6 +17,8 @@ pub(super) enum LinkError {
     Deposed { term: u64, highest: u64 },
     #[error("cannot store its term: {0}")]
     Fence(#[from] HostError),
+    #[error("{0}; if that scheduler is older than {OLDEST_RELEASE}, upgrade it")]
+    HandshakeClosed(ConnectionError),
     #[error("{0}; -agent_key_file must be a copy of the scheduler's agent.key")]
     Key(#[from] KeyError),
     #[error("it rejected this agent: {0}")]

@@ -39,8 +39,7 @@ pub const SOCKET: &str = "command";
 
 /// The name of a dump in its snapshot.
 const DUMP: &str = "/dump";
-/// The directory at the top of a snapshot that has the copies of SQLite databases, each at its relative path. An older
-/// release cannot write there, so its restore fails instead of omitting them.
+/// The directory at the top of a snapshot that has the copies of SQLite databases, each at its relative path.
 const DATABASES_DIRECTORY: &str = "aurora-sqlite";
 /// The task's own directory for temporary files.
 const SCRATCH_DIRECTORY: &str = "/tmp";

@@ -594,7 +594,7 @@ fn link_with_a_replaced_shared_key_lasts_while_a_host_has_its_address() {
         let addresses = vec![control::Address((ip, 0).into())];
         Message::Hosts(vec![control::Host { key, addresses }])
     };
-    // The far host does not know this key, like one of 0.6.0.
+    // The far host does not know this key yet.
     hosts
         .near
         .extra

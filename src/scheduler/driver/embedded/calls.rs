@@ -1,7 +1,7 @@
 //! Relays task calls to agents. They use separate connections, so that large or slow reads delay neither orders nor
 //! reports.
 //!
-//! An agent opens this connection after a scheduler has welcomed it, and sends its ID. Older agents do not.
+//! An agent opens this connection after a scheduler has welcomed it, and sends its ID.
 
 use super::pending_calls::{CallError, PendingCalls};
 use async_channel::{Receiver, Sender};

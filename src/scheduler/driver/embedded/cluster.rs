@@ -80,12 +80,12 @@ impl ClusterState {
         Self::read(Arc::clone(&self.source))
     }
 
-    /// Returns the message for an agent, or `None` for an older agent that would reject it.
-    pub(super) fn for_agent(&self, hello: &Hello) -> Option<Membership> {
-        hello.accepts_membership.then(|| Membership {
+    /// Returns the message for an agent.
+    pub(super) fn for_agent(&self, hello: &Hello) -> Membership {
+        Membership {
             knows_agent: self.source.knows(&hello.agent, &hello.host),
             is_agent_removed: self.retired.contains(&hello.agent),
             ..self.membership.clone()
-        })
+        }
     }
 }

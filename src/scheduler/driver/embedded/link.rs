@@ -3,18 +3,19 @@
 use super::Shared;
 use super::registry::{Link, Rejection, SendError, Term};
 use async_channel::Receiver;
-use aurora_base::clock;
+use aurora_base::{clock, version};
 use aurora_model::{AgentId, Capability, TaskReport, TaskState};
 use aurora_net::frames::{Connection, ConnectionError, FrameReader, FrameWriter};
 use aurora_net::listener::Incoming;
 use aurora_net::noise::HandshakeError;
 use aurora_net::rt::{self, Alarm, Backlog};
 use aurora_protocol::agent::{
-    AgentMessage, Hello, MESSAGE_BYTES_MAX, Membership, Order, ProtoError, SchedulerMessage,
-    UNKNOWN_TASK_SEQUENCE, Version,
+    AgentMessage, Hello, MESSAGE_BYTES_MAX, Membership, OLDEST_RELEASE, Order, ProtoError,
+    SchedulerMessage, UNKNOWN_TASK_SEQUENCE, protocol_1_rejection,
 };
 use aurora_protocol::driver::DriverEvent;
 use futures_lite::{FutureExt, future};
+use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -106,7 +107,6 @@ fn is_cloned_with_scheduler(shared: &Shared, hello: &Hello) -> bool {
 struct AcceptedAgent {
     hello: Hello,
     term: Term,
-    version: Version,
     membership: MembershipFeed,
 }
 
@@ -156,15 +156,32 @@ fn record_addresses(shared: &Shared, hello: &Hello, peer: IpAddr) {
 
 /// Receives the hello and replies to it. Returns `None` if the agent was rejected.
 ///
-/// An agent that waits for a leader is notified of each new leader, and is welcomed as soon as this scheduler becomes
-/// the leader. This spares thousands of agents the search after a failover.
+/// A follower notifies the agent of each new leader, and welcomes it as soon as it becomes the leader itself. This
+/// spares thousands of agents the search after a failover.
 async fn greet(
     shared: &Shared,
     connection: &mut Connection,
     peer: IpAddr,
 ) -> Result<Option<AcceptedAgent>, LinkError> {
     let timeout = shared.options.timeout;
-    let (hello, version) = receive_hello(&mut connection.reader, timeout).await?;
+    let hello = match receive(&mut connection.reader, timeout).await {
+        Ok(AgentMessage::Hello(hello)) => *hello,
+        Ok(_) => return Err(LinkError::Unexpected("a message before its hello")),
+        Err(LinkError::Proto(ProtoError::Protocol1)) => {
+            let reason = outdated(peer.to_canonical()).reason;
+            report_rejection(shared, &reason);
+            connection.writer.feed(&protocol_1_rejection(&reason));
+            flush(&mut connection.writer, timeout).await?;
+            connection.writer.close().await?;
+            return Ok(None);
+        }
+        Err(error) => return Err(error),
+    };
+    // ORDER: before the membership, on which an agent may end its tasks or take a new ID.
+    if !hello.profile.capabilities.has(Capability::Databases) {
+        reject(shared, connection, outdated(&hello.host)).await?;
+        return Ok(None);
+    }
     let (mut notified, proven) = (None, connection.host());
     let mut membership = MembershipFeed { proven, sent: None };
     loop {
@@ -184,7 +201,7 @@ async fn greet(
             record_addresses(shared, &hello, peer);
         }
         if let Some(message) = membership.poll(shared, &hello) {
-            send(&mut connection.writer, &message, version, timeout).await?;
+            send(&mut connection.writer, &message, timeout).await?;
         }
         let rejection = match admitted {
             Ok(term) => {
@@ -192,17 +209,17 @@ async fn greet(
                 let welcome = SchedulerMessage::Welcome {
                     term: term.number,
                     read_policy: Some(shared.options.read_policy),
+                    feature_level: version::feature_level(),
                 };
-                send(&mut connection.writer, &welcome, version, timeout).await?;
+                send(&mut connection.writer, &welcome, timeout).await?;
                 return Ok(Some(AcceptedAgent {
                     hello,
                     term,
-                    version,
                     membership,
                 }));
             }
-            Err(rejection) if rejection.needs_attention || !hello.waits_for_leader => {
-                reject(shared, connection, rejection, version).await?;
+            Err(rejection) if rejection.needs_attention => {
+                reject(shared, connection, rejection).await?;
                 return Ok(None);
             }
             Err(rejection) => rejection,
@@ -212,9 +229,9 @@ async fn greet(
         if is_new_leader || notified.is_none() {
             notified.clone_from(&leader);
             let response = SchedulerMessage::Reject { leader, reason };
-            send(&mut connection.writer, &response, version, timeout).await?;
+            send(&mut connection.writer, &response, timeout).await?;
         }
-        wait_for_change(connection, &changes, version, timeout).await?;
+        wait_for_change(connection, &changes, timeout).await?;
     }
 }
 
@@ -225,8 +242,8 @@ fn check_identity(shared: &Shared, hello: &Hello, proven: Option<&str>) -> Resul
             "belongs to the cluster of which this one is a rehearsal; use a new host"
         }
         Some(cluster) if !cluster.permits(&hello.agent, proven) => {
-            "does not have the host key that the cluster has recorded for it; run release 0.6.0 or later with the \
-             original file 'host.key' in its work directory, or remove the file 'agent_id' there to make it a new host"
+            "does not have the host key that the cluster has recorded for it; restore the original file 'host.key' \
+             in its work directory, or remove the file 'agent_id' there to make it a new host"
         }
         Some(_) | None => return Ok(()),
     };
@@ -237,33 +254,21 @@ fn check_identity(shared: &Shared, hello: &Hello, proven: Option<&str>) -> Resul
     })
 }
 
-async fn receive_hello(
-    reader: &mut FrameReader,
-    timeout: Duration,
-) -> Result<(Hello, Version), LinkError> {
-    let bytes = rt::timeout(timeout, reader.receive()).await;
-    let bytes = bytes.map_err(|_| LinkError::TimedOut(timeout))??;
-    let version = Version::of(&bytes)?;
-    let AgentMessage::Hello(mut hello) = AgentMessage::decode(&bytes)? else {
-        return Err(LinkError::Unexpected("a message before its hello"));
-    };
-    // Both are in one Noise record, so the heartbeat has arrived if there is one.
-    if version == Version::V1
-        && let Some(bytes) = future::poll_once(reader.receive()).await
-    {
-        if AgentMessage::decode(&bytes?)? != AgentMessage::Heartbeat {
-            return Err(LinkError::Unexpected("a message before the welcome"));
-        }
-        hello.note_v1_heartbeat();
+fn outdated(host: impl Display) -> Rejection {
+    Rejection {
+        reason: format!(
+            "the agent on {host} is older than {OLDEST_RELEASE}, which this scheduler does not support; stop that \
+             agent, upgrade aurora on its host, and start the agent again"
+        ),
+        leader: None,
+        needs_attention: true,
     }
-    Ok((*hello, version))
 }
 
 /// Replies to the heartbeats of a waiting agent until the leader or the membership changes.
 async fn wait_for_change(
     connection: &mut Connection,
     changes: &Receiver<()>,
-    version: Version,
     timeout: Duration,
 ) -> Result<(), LinkError> {
     loop {
@@ -281,10 +286,17 @@ async fn wait_for_change(
             None => return Ok(()),
             Some(AgentMessage::Heartbeat) => {
                 let heartbeat = SchedulerMessage::Heartbeat;
-                send(&mut connection.writer, &heartbeat, version, timeout).await?;
+                send(&mut connection.writer, &heartbeat, timeout).await?;
             }
             Some(_) => return Err(LinkError::Unexpected("a message before the welcome")),
         }
+    }
+}
+
+fn report_rejection(shared: &Shared, reason: &str) {
+    *shared.last_rejection.lock() = Some((clock::now(), reason.to_owned()));
+    if let Some(muted) = shared.rejections.admit(clock::now()) {
+        log::error!("rejected an agent: {reason} ({muted} similar messages suppressed)");
     }
 }
 
@@ -292,23 +304,11 @@ async fn reject(
     shared: &Shared,
     connection: &mut Connection,
     rejection: Rejection,
-    version: Version,
 ) -> Result<(), LinkError> {
     let Rejection { reason, leader, .. } = rejection;
-    if rejection.needs_attention {
-        *shared.last_rejection.lock() = Some((clock::now(), reason.clone()));
-        if let Some(muted) = shared.rejections.admit(clock::now()) {
-            log::error!("rejected an agent: {reason} ({muted} similar messages suppressed)");
-        }
-    }
+    report_rejection(shared, &reason);
     let message = SchedulerMessage::Reject { leader, reason };
-    send(
-        &mut connection.writer,
-        &message,
-        version,
-        shared.options.timeout,
-    )
-    .await?;
+    send(&mut connection.writer, &message, shared.options.timeout).await?;
     Ok(connection.writer.close().await?)
 }
 
@@ -322,7 +322,6 @@ async fn serve_agent(
     let AcceptedAgent {
         hello,
         term,
-        version,
         membership,
     } = greeted;
     let (hello, term) = (&hello, &term);
@@ -334,13 +333,11 @@ async fn serve_agent(
     let (agent, host) = (&hello.agent, &hello.host);
     // The queue is unbounded, because a slow agent must not block the scheduler. Its producers limit what they add.
     let (outbox, orders) = rt::queue(usize::MAX);
-    let supports_routes = hello.profile.capabilities.has(Capability::Runtime);
     let link = Link {
         outbox,
         hangup: hangup.clone(),
         peer: peer.to_string(),
-        needs_routes: supports_routes.then(Arc::default),
-        reports_usage: hello.reports_usage,
+        needs_routes: Arc::default(),
         applies_settings: hello.profile.capabilities.has(Capability::Settings),
     };
     let number = match register(shared, &mut reader, hello, term, &link).await {
@@ -363,8 +360,7 @@ async fn serve_agent(
         agent,
         host: &hello.host,
         number,
-        version,
-        needs_routes: link.needs_routes.as_deref(),
+        needs_routes: &link.needs_routes,
         local,
     };
     let running = registration.run(reader, writer, orders.into());
@@ -446,8 +442,7 @@ struct Registration<'a> {
     agent: &'a AgentId,
     host: &'a str,
     number: u64,
-    version: Version,
-    needs_routes: Option<&'a AtomicBool>,
+    needs_routes: &'a AtomicBool,
     /// The address at which the agent reaches this host.
     local: Option<IpAddr>,
 }
@@ -563,7 +558,7 @@ impl Registration<'_> {
             loop {
                 self.feed_routes(&mut writer);
                 for message in messages {
-                    match message.encode(self.version) {
+                    match message.encode() {
                         Some(bytes) => writer.feed(&bytes),
                         None => self.reject_oversized(message).await?,
                     }
@@ -582,8 +577,7 @@ impl Registration<'_> {
 
     /// Writes the route table if it has changed.
     fn feed_routes(&self, writer: &mut FrameWriter) {
-        let flag = self.needs_routes;
-        if !flag.is_some_and(|flag| flag.swap(false, Ordering::SeqCst)) {
+        if !self.needs_routes.swap(false, Ordering::SeqCst) {
             return;
         }
         let routing = self.shared.registry.routing(self.term);
@@ -591,7 +585,7 @@ impl Registration<'_> {
             return;
         };
         let (term, order) = (self.term.number, Order::Routes(table));
-        match (SchedulerMessage::Order { term, order }).encode(self.version) {
+        match (SchedulerMessage::Order { term, order }).encode() {
             Some(bytes) => writer.feed(&bytes),
             None => log::error!(
                 "the route table exceeds {MESSAGE_BYTES_MAX} bytes; agent {} keeps its previous one",
@@ -658,10 +652,9 @@ async fn receive(reader: &mut FrameReader, timeout: Duration) -> Result<AgentMes
 async fn send(
     writer: &mut FrameWriter,
     message: &SchedulerMessage,
-    version: Version,
     timeout: Duration,
 ) -> Result<(), LinkError> {
-    writer.feed(&message.encode(version).ok_or(LinkError::Stuck)?);
+    writer.feed(&message.encode().ok_or(LinkError::Stuck)?);
     flush(writer, timeout).await
 }
 

@@ -48,19 +48,15 @@ pub(super) struct Link {
     pub(super) hangup: Hangup,
     /// The peer's address, for log messages.
     pub(super) peer: String,
-    /// Set while the agent lacks the latest route table. `None` if it does not support routes.
-    pub(super) needs_routes: Option<Arc<AtomicBool>>,
-    /// Whether the agent supports [`Order::ReportUsage`].
-    pub(super) reports_usage: bool,
+    /// Set while the agent lacks the latest route table.
+    pub(super) needs_routes: Arc<AtomicBool>,
     /// Whether the agent supports [`Order::Settings`].
     pub(super) applies_settings: bool,
 }
 
 impl Link {
     fn resend_routes(&self) {
-        if let Some(flag) = &self.needs_routes
-            && !flag.swap(true, Ordering::SeqCst)
-        {
+        if !self.needs_routes.swap(true, Ordering::SeqCst) {
             // The empty batch wakes the writer, which then finds the flag set and sends the route table.
             self.outbox.try_send(Vec::new()).unwrap_or_default();
         }
@@ -234,10 +230,10 @@ impl Registry {
         state.notify();
     }
 
-    /// Returns the membership to send to an agent, if it accepts one.
+    /// Returns the membership to send to an agent.
     pub(super) fn membership_for(&self, hello: &Hello) -> Option<Membership> {
         let cluster = self.state.lock().cluster.clone();
-        cluster?.for_agent(hello)
+        Some(cluster?.for_agent(hello))
     }
 
     pub(super) fn set_routes(&self, table: Arc<RouteTable>) {
@@ -289,7 +285,7 @@ impl Registry {
             return;
         };
         let request = |entry: &Entry| {
-            if let Some(link) = entry.link.as_ref().filter(|it| it.reports_usage) {
+            if let Some(link) = &entry.link {
                 let order = Order::ReportUsage;
                 let messages = vec![SchedulerMessage::Order { term, order }];
                 link.outbox.try_send(messages).unwrap_or_default();

@@ -12,8 +12,8 @@ use super::task_info::{Launch, TaskInfoError, TaskInfos};
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::rng::Rng;
 use aurora_model::{
-    AgentId, AgentProfile, AgentSession, AgentState, Attribute, Capabilities, Capability,
-    MilliCpus, ObserverPort, PortRange, Ports, Resources, TaskId, TaskReport, TaskState,
+    AgentId, AgentProfile, AgentSession, AgentState, Attribute, Capabilities, MilliCpus,
+    ObserverPort, PortRange, Ports, Resources, TaskId, TaskReport, TaskState,
 };
 use aurora_protocol::driver::{AgentOffer, DriverCommand, DriverEvent, KnownTask, KnownWork};
 use serde_json::{Value, json};
@@ -652,10 +652,7 @@ impl Agent {
             attributes: self.attributes.clone(),
             profile: AgentProfile {
                 // Mesos does not advertise containerizers; it fails a task that its agent cannot run.
-                capabilities: Capabilities::CONTAINERS
-                    .with(Capability::Runtime)
-                    .with(Capability::StopTimeout)
-                    .with(Capability::SourceDeploy),
+                capabilities: Capabilities::CONTAINERS,
                 state: AgentState::Ready,
                 revocable: free.sum(true).plus(self.held[1]),
                 observer: observer(&self.attributes),

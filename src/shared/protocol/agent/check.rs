@@ -1,4 +1,4 @@
-//! Validates received messages of every version, and truncates the strings in outgoing ones.
+//! Validates received messages, and truncates the strings in outgoing ones.
 
 use super::{
     AgentMessage, Hello, Membership, Order, ProtoError, REPORTS_PER_MESSAGE, SchedulerMessage,

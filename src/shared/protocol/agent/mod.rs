@@ -5,30 +5,26 @@
 //! The agent then sends all its tasks as [`AgentMessage::Tasks`]. After that, either side may send any other message at
 //! any time, and sends heartbeats when idle.
 //!
-//! A scheduler that is not the leader keeps the connection of an agent with [`Hello::waits_for_leader`] open. It sends
-//! [`SchedulerMessage::Reject`] whenever it learns of another leader, replies to each heartbeat, and sends
-//! [`SchedulerMessage::Welcome`] once it becomes the leader.
+//! A scheduler that is not the leader keeps the connection open. It sends [`SchedulerMessage::Reject`] whenever it
+//! learns of another leader, replies to each heartbeat, and sends [`SchedulerMessage::Welcome`] once it becomes the
+//! leader.
 //!
-//! An agent with [`Hello::accepts_membership`] receives [`SchedulerMessage::Membership`] before the first reply, and
-//! whenever the membership changes.
+//! The agent receives [`SchedulerMessage::Membership`] before the first reply, and whenever the membership changes.
 //!
 //! Every order carries the leader's term. An agent that has stored a higher term rejects the order, so a leader that
 //! was deposed without noticing cannot start or kill anything.
 //!
-//! Each message is one frame whose first byte is its [`Version`]. A scheduler replies in the version of the hello. A
-//! version 1 scheduler closes the connection on a version 2 hello, and the agent reconnects with version 1. Version 2
-//! is the [`tagged`](aurora_base::tagged) encoding: a peer skips unknown fields, so anything that an agent must not
-//! ignore needs a [`Capability`](aurora_model::Capability).
+//! Each message is one frame: a version byte, and the [`tagged`](aurora_base::tagged) encoding. A peer skips unknown
+//! fields, so anything that an agent must not ignore needs a [`Capability`](aurora_model::Capability).
 
 mod check;
 mod membership;
-mod v1;
 
 use crate::data::{DataOrder, DataReport};
 use crate::housekeeping::Housekeeping;
 use crate::routes::{BlockedPort, ContactReport, RouteTable};
 use crate::usage::UsageReport;
-use aurora_base::tagged::{DecodeError, Decoder, Encoder};
+use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
 use aurora_base::{tagged_enum, tagged_struct};
 use aurora_model::settings::SettingValues;
 use aurora_model::{
@@ -39,29 +35,14 @@ pub use membership::Membership;
 use std::sync::Arc;
 use thiserror::Error;
 
-/// A version of the protocol. Its number is the first byte of every message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Version {
-    /// Release 0.1.0.
-    V1 = 0,
-    /// Release 0.2.0 and later.
-    V2 = 1,
-}
+/// The first byte of every message.
+const VERSION: u8 = 1;
 
-impl Version {
-    /// Returns the version of an encoded message.
-    ///
-    /// # Errors
-    ///
-    /// If the message is empty or has an unknown version.
-    pub fn of(bytes: &[u8]) -> Result<Self, ProtoError> {
-        match bytes.first() {
-            Some(0) => Ok(Self::V1),
-            Some(1) => Ok(Self::V2),
-            _ => Err(ProtoError::Invalid { what: "version" }),
-        }
-    }
-}
+/// The first byte of the messages of protocol 1, whose agents are only rejected.
+const PROTOCOL_1: u8 = 0;
+
+/// The oldest release whose agents and schedulers work with this one.
+pub const OLDEST_RELEASE: &str = "0.9.0";
 
 /// Maximum size of a message, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
@@ -98,11 +79,9 @@ pub struct Hello {
     pub highest_term: u64,
     /// The agent's state and capabilities.
     pub profile: AgentProfile,
-    /// Whether the agent stays connected to a scheduler that is not the leader.
+    /// COMPAT: always true, like the next two. A scheduler of 0.9.0 otherwise withholds these functions.
     pub waits_for_leader: bool,
-    /// Whether the agent supports [`SchedulerMessage::Membership`].
     pub accepts_membership: bool,
-    /// Whether the agent supports [`Order::ReportUsage`].
     pub reports_usage: bool,
     /// The public addresses of the host's interfaces.
     pub public_addresses: Vec<String>,
@@ -110,8 +89,7 @@ pub struct Hello {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AgentMessage {
-    /// All exposed ports that the host cannot serve. Sent only after [`Order::Routes`] on the same connection,
-    /// because older schedulers reject it.
+    /// All exposed ports that the host cannot serve. Sent only after [`Order::Routes`] on the same connection.
     BlockedPorts(Vec<BlockedPort>),
     /// Sent only after a [`RouteTable::agent_key`] on the same connection.
     Contacts(ContactReport),
@@ -129,9 +107,9 @@ pub enum AgentMessage {
         last: bool,
         reports: Vec<TaskReport>,
     },
-    /// All counts of the [watched](crate::routes::Route::is_watched) ports. Older schedulers watch none.
+    /// All counts of the [watched](crate::routes::Route::is_watched) ports.
     Traffic(Vec<TaskTraffic>),
-    /// Sent only after [`Order::ReportUsage`] on the same connection, because older schedulers reject it.
+    /// Sent only after [`Order::ReportUsage`] on the same connection.
     Usage(UsageReport),
 }
 
@@ -158,19 +136,11 @@ pub enum SchedulerMessage {
     Welcome {
         /// The leader's term.
         term: u64,
-        /// The read policy for the observer; `None` before release 0.4.0.
+        /// The read policy for the observer.
         read_policy: Option<ReadPolicy>,
+        /// The highest feature level that the scheduler supports; zero if that is below 10.
+        feature_level: u32,
     },
-}
-
-impl SchedulerMessage {
-    /// Creates a [`SchedulerMessage::Welcome`] with only the term, as older schedulers send it.
-    pub fn welcome(term: u64) -> Self {
-        Self::Welcome {
-            term,
-            read_policy: None,
-        }
-    }
 }
 
 /// Order from a scheduler.
@@ -198,9 +168,9 @@ pub enum Order {
     },
     /// Report these tasks again. Unknown tasks are reported as lost.
     Reconcile { tasks: Vec<TaskId> },
-    /// Send a usage report now, and periodically afterwards. Only for agents with [`Hello::reports_usage`].
+    /// Send a usage report now, and periodically afterwards.
     ReportUsage,
-    /// Replace the route table. Only for agents with [`Capability::Runtime`](aurora_model::Capability::Runtime).
+    /// Replace the route table.
     Routes(RouteTable),
     /// Replace the cluster's settings. It precedes the first launch of a connection. Only for agents with
     /// [`Capability::Settings`](aurora_model::Capability::Settings).
@@ -229,7 +199,7 @@ tagged_enum! {
         0 Heartbeat,
         1 Order { 0 term, 1 order },
         2 Reject { 0 leader, 1 reason },
-        3 Welcome { 0 term, 1 read_policy },
+        3 Welcome { 0 term, 1 read_policy, 2 feature_level },
         4 Membership(membership),
     }
     Order {
@@ -254,6 +224,9 @@ pub enum ProtoError {
         /// The name of the invalid value.
         what: &'static str,
     },
+    /// The peer speaks protocol 1.
+    #[error("message of a release before {OLDEST_RELEASE}")]
+    Protocol1,
     /// The message is malformed.
     #[error("malformed message: {0}")]
     Malformed(#[from] DecodeError),
@@ -261,24 +234,17 @@ pub enum ProtoError {
 
 impl AgentMessage {
     /// Encodes the message. Returns `None` if it would exceed [`MESSAGE_BYTES_MAX`].
-    pub fn encode(&self, version: Version) -> Option<Vec<u8>> {
-        let message = &*self.truncated();
-        within_limit(match version {
-            Version::V1 => v1::encode(&v1::AgentEnvelope::V1(message.into())),
-            Version::V2 => Encoder::message(vec![version as u8]).finish(message),
-        })
+    pub fn encode(&self) -> Option<Vec<u8>> {
+        encode(&*self.truncated())
     }
 
-    /// Decodes and validates a message of any version.
+    /// Decodes and validates a message.
     ///
     /// # Errors
     ///
     /// If the message is malformed or contains an invalid value.
     pub fn decode(bytes: &[u8]) -> Result<Self, ProtoError> {
-        let mut message = match Version::of(bytes)? {
-            Version::V1 => v1::decode(bytes).and_then(|v1::AgentEnvelope::V1(it)| it.try_into())?,
-            Version::V2 => Decoder::message(&bytes[1..]).finish()?,
-        };
+        let mut message = decode(bytes)?;
         check::agent_message(&mut message)?;
         Ok(message)
     }
@@ -286,33 +252,40 @@ impl AgentMessage {
 
 impl SchedulerMessage {
     /// Encodes the message. Returns `None` if it would exceed [`MESSAGE_BYTES_MAX`].
-    pub fn encode(&self, version: Version) -> Option<Vec<u8>> {
-        let message = &*self.truncated();
-        within_limit(match version {
-            Version::V1 => v1::encode(&v1::SchedulerEnvelope::V1(message.into())),
-            Version::V2 => Encoder::message(vec![version as u8]).finish(message),
-        })
+    pub fn encode(&self) -> Option<Vec<u8>> {
+        encode(&*self.truncated())
     }
 
-    /// Decodes and validates a message of any version.
+    /// Decodes and validates a message.
     ///
     /// # Errors
     ///
     /// If the message is malformed or contains an invalid value.
     pub fn decode(bytes: &[u8]) -> Result<Self, ProtoError> {
-        let message = match Version::of(bytes)? {
-            Version::V1 => {
-                v1::decode(bytes).and_then(|v1::SchedulerEnvelope::V1(it)| it.try_into())?
-            }
-            Version::V2 => Decoder::message(&bytes[1..]).finish()?,
-        };
+        let message = decode(bytes)?;
         check::scheduler_message(&message)?;
         Ok(message)
     }
 }
 
-fn within_limit(bytes: Vec<u8>) -> Option<Vec<u8>> {
+/// Encodes a rejection without a leader in protocol 1, so that such an agent logs the reason.
+pub fn protocol_1_rejection(reason: &str) -> Vec<u8> {
+    const REJECT: u8 = 1;
+    let message = (PROTOCOL_1, REJECT, None::<&str>, reason);
+    postcard::to_vec(&message).expect("plain values serialize into memory")
+}
+
+fn encode(message: &impl Tagged) -> Option<Vec<u8>> {
+    let bytes = Encoder::message(vec![VERSION]).finish(message);
     (bytes.len() <= MESSAGE_BYTES_MAX).then_some(bytes)
+}
+
+fn decode<T: Tagged>(bytes: &[u8]) -> Result<T, ProtoError> {
+    match bytes {
+        [VERSION, rest @ ..] => Ok(Decoder::message(rest).finish()?),
+        [PROTOCOL_1, ..] => Err(ProtoError::Protocol1),
+        _ => Err(ProtoError::Invalid { what: "version" }),
+    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@ use super::*;
 use aurora_base::clock::Timestamp;
 use aurora_base::rng::Rng;
 use aurora_model::{
-    AgentState, Capabilities, Container, ExecutorSetup, Exit, FetcherUri, JobKey, MilliCpus,
+    AgentState, Capabilities, Container, ExecutorSetup, FetcherUri, JobKey, MilliCpus,
     ObserverPort, PortRange, TaskState,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,7 +106,11 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
         is_outage: false,
     };
     vec![
-        SchedulerMessage::welcome(300),
+        SchedulerMessage::Welcome {
+            term: 300,
+            read_policy: None,
+            feature_level: 0,
+        },
         SchedulerMessage::Reject {
             leader: Some("h:8083".to_owned()),
             reason: "not leading".to_owned(),
@@ -127,8 +131,6 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
     ]
 }
 
-const VERSIONS: [Version; 2] = [Version::V1, Version::V2];
-
 fn hello() -> Hello {
     let AgentMessage::Hello(hello) = agent_messages().remove(0) else {
         panic!("the first message is a hello");
@@ -136,109 +138,60 @@ fn hello() -> Hello {
     *hello
 }
 
-fn round_trip(message: &AgentMessage, version: Version) -> Result<AgentMessage, ProtoError> {
-    AgentMessage::decode(&message.encode(version).unwrap())
+fn round_trip(message: &AgentMessage) -> Result<AgentMessage, ProtoError> {
+    AgentMessage::decode(&message.encode().unwrap())
 }
 
 /// Encodes the agent's sample messages, followed by the scheduler's.
-fn encoded(version: Version) -> Vec<Vec<u8>> {
-    let agent = agent_messages().into_iter().map(|it| it.encode(version));
-    let scheduler = scheduler_messages()
-        .into_iter()
-        .map(|it| it.encode(version));
+fn encoded() -> Vec<Vec<u8>> {
+    let agent = agent_messages().into_iter().map(|it| it.encode());
+    let scheduler = scheduler_messages().into_iter().map(|it| it.encode());
     agent.chain(scheduler).map(Option::unwrap).collect()
 }
 
 #[test]
-fn encodings_are_frozen() {
-    let v1 = include_str!("../../../../tests/fixtures/agent_proto_v1.hex");
-    let v2 = include_str!("../../../../tests/fixtures/agent_proto_v2.hex");
-    for (version, golden) in VERSIONS.into_iter().zip([v1, v2]) {
-        let lines: Vec<String> = encoded(version).iter().map(hex::encode).collect();
-        assert_eq!(lines, golden.lines().collect::<Vec<_>>());
-    }
+fn encoding_is_frozen() {
+    let golden = include_str!("../../../../tests/fixtures/agent_proto_v2.hex");
+    let lines: Vec<String> = encoded().iter().map(hex::encode).collect();
+    assert_eq!(lines, golden.lines().collect::<Vec<_>>());
 }
 
 #[test]
 fn messages_round_trip() {
-    for version in VERSIONS {
-        for message in agent_messages() {
-            assert_eq!(round_trip(&message, version), Ok(message));
-        }
-        for message in scheduler_messages() {
-            let bytes = message.encode(version).unwrap();
-            assert_eq!(SchedulerMessage::decode(&bytes), Ok(message));
-        }
+    for message in agent_messages() {
+        assert_eq!(round_trip(&message), Ok(message));
+    }
+    for message in scheduler_messages() {
+        let bytes = message.encode().unwrap();
+        assert_eq!(SchedulerMessage::decode(&bytes), Ok(message));
     }
 }
 
 #[test]
-fn profile_round_trips_in_both_versions() {
+fn profile_round_trips() {
     let full = AgentState::DiskPressure("full".to_owned());
     for (state, observer) in [
         (AgentState::Ready, ObserverPort::At(1400)),
         (AgentState::Draining, ObserverPort::Disabled),
         (full, ObserverPort::Default),
     ] {
-        let mut sent = hello();
-        sent.waits_for_leader = true;
-        sent.profile = AgentProfile {
+        let mut hello = hello();
+        hello.profile = AgentProfile {
             capabilities: Capabilities::CONTAINERS,
             state,
-            revocable: Resources {
-                cpus: MilliCpus(1_500),
-                ram_mb: 64,
-                ..Resources::default()
-            },
+            revocable: resources(),
             observer,
             ..AgentProfile::default()
         };
-        for version in VERSIONS {
-            let frames = sent.clone().greeting(version).unwrap();
-            let Ok(AgentMessage::Hello(mut read)) = AgentMessage::decode(&frames[0]) else {
-                panic!("not a hello");
-            };
-            if version == Version::V1 {
-                assert_eq!(read.profile.capabilities, Capabilities::default());
-                assert_eq!(
-                    AgentMessage::decode(&frames[1]),
-                    Ok(AgentMessage::Heartbeat)
-                );
-                read.note_v1_heartbeat();
-            }
-            assert_eq!(read.profile, sent.profile);
-            assert_eq!(read.attributes, sent.attributes);
-            let is_zeroed = version == Version::V1 && sent.profile.state != AgentState::Ready;
-            assert_eq!(read.total == sent.total, !is_zeroed);
-        }
+        let message = AgentMessage::Hello(Box::new(hello));
+        assert_eq!(round_trip(&message), Ok(message));
     }
 }
 
 #[test]
-fn version_2_reserves_no_attribute_names() {
-    let mut hello = hello();
-    hello.attributes[0].name = "observer_port".to_owned();
-    let message = AgentMessage::Hello(Box::new(hello));
-    assert_eq!(round_trip(&message, Version::V2), Ok(message));
-}
-
-#[test]
-fn version_1_exit_is_parsed_from_message() {
-    let message = AgentMessage::Report(TaskReport {
-        message: Some("Task failed. Process 'p' failed with status 3.".to_owned()),
-        exit: Some(Exit::Status(3)),
-        ..report()
-    });
-    assert_eq!(round_trip(&message, Version::V1), Ok(message));
-}
-
-#[test]
 fn truncated_or_extended_message_is_rejected() {
-    for (version, message) in VERSIONS
-        .into_iter()
-        .flat_map(|v| agent_messages().into_iter().map(move |m| (v, m)))
-    {
-        let mut bytes = message.encode(version).unwrap();
+    for message in agent_messages() {
+        let mut bytes = message.encode().unwrap();
         for cut in 0..bytes.len() {
             assert!(AgentMessage::decode(&bytes[..cut]).is_err());
         }
@@ -251,7 +204,7 @@ fn truncated_or_extended_message_is_rejected() {
 #[test]
 fn mutated_input_never_panics_and_reencodes() {
     let mut rng = Rng::from_seed(21);
-    let seeds = VERSIONS.map(encoded).concat();
+    let seeds = encoded();
     for _ in 0..60_000 {
         let mut bytes = seeds[rng.index(seeds.len())].clone();
         for _ in 0..=rng.index(4) {
@@ -264,10 +217,10 @@ fn mutated_input_never_panics_and_reencodes() {
             }
         }
         if let Ok(message) = AgentMessage::decode(&bytes) {
-            assert_eq!(round_trip(&message, Version::V2), Ok(message));
+            assert_eq!(round_trip(&message), Ok(message));
         }
         if let Ok(message) = SchedulerMessage::decode(&bytes) {
-            let again = message.encode(Version::V2).unwrap();
+            let again = message.encode().unwrap();
             assert_eq!(SchedulerMessage::decode(&again), Ok(message));
         }
     }
@@ -275,8 +228,8 @@ fn mutated_input_never_panics_and_reencodes() {
 
 #[test]
 fn huge_length_prefix_does_not_allocate() {
-    // Envelope V1, Tasks, last, then a vector that claims 2^60 reports.
-    let mut bytes = vec![0, 1, 1];
+    // `Tasks` with its length and the mask of `reports`, which claims 2^60 elements.
+    let mut bytes = vec![VERSION, 3, 10, 2];
     bytes.extend([0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10]);
     assert!(matches!(
         AgentMessage::decode(&bytes),
@@ -289,10 +242,7 @@ fn invalid_values_are_rejected() {
     let hello = |change: &dyn Fn(&mut Hello)| {
         let mut hello = Box::new(hello());
         change(&mut hello);
-        let message = AgentMessage::Hello(hello);
-        let read = VERSIONS.map(|version| round_trip(&message, version));
-        assert_eq!(read[0], read[1]);
-        read[1].clone()
+        round_trip(&AgentMessage::Hello(hello))
     };
     assert!(hello(&|_| ()).is_ok());
     let range = |first, last| PortRange { first, last };
@@ -319,7 +269,7 @@ fn long_strings_are_truncated_at_char_boundary() {
         message: Some("\u{e4}".repeat(TEXT_BYTES_MAX)),
         ..report()
     };
-    let bytes = AgentMessage::Report(long).encode(Version::V2).unwrap();
+    let bytes = AgentMessage::Report(long).encode().unwrap();
     let Ok(AgentMessage::Report(read)) = AgentMessage::decode(&bytes) else {
         panic!("a report");
     };

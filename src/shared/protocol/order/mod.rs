@@ -102,7 +102,7 @@ pub struct Order {
     pub is_revocable: bool,
     /// The highest sequence number reserved for the agent's progress reports. The executor's reports follow it.
     pub reserved_sequence: u64,
-    /// The cluster's feature level, if it is known. An executor records nothing that an agent of that level cannot read.
+    /// The cluster's feature level; zero on Mesos. Executors up to 0.9.0 choose the version of their states by it.
     pub feature_level: u32,
     /// The task's environment, files, data directories and exposed ports. Secrets are referenced only by name.
     pub runtime: RuntimeConfig,

@@ -57,8 +57,7 @@ struct Anchor {
 enum Attribute {
     /// The identity and generation, as release 0.6.0 writes them.
     Old(u64, u64),
-    /// COMPAT: release 0.6.0 would reject a directory whose attribute is behind. It cannot parse this format, and
-    /// uses the record instead.
+    /// The record's generation may be ahead of this one.
     Current { id: u64, generation: u64 },
 }
 

@@ -445,7 +445,6 @@ fn attribute_of_release_0_6_is_replaced_once() {
     let mut value = [0; 64];
     let length = rustix::fs::getxattr(&path, name, &mut value[..]).unwrap();
     assert_eq!(&value[..length], br#"{"id":7,"generation":3}"#);
-    // After a downgrade, that release relies on these two fields.
     let record = fs::read_to_string(path.with_file_name(".user")).unwrap();
     let fields = [r#""generation":4"#, r#""has_attribute":false"#];
     assert!(fields.iter().all(|it| record.contains(it)), "{record}");

@@ -60,7 +60,7 @@ impl TaskHost {
                     own_deadline,
                 ));
             }
-            call.scope.response(found)
+            TaskResponse::Found(found)
         })
         .await
     }

@@ -90,8 +90,8 @@ impl Selection {
             if disposable.iter().any(|it| name == it.as_str()) {
                 continue;
             }
-            // Editions 1 and 2 use one directory as both the working directory and `HOME`, so the program may look for
-            // a dotfile in either.
+            // Without `clean_workdir`, one directory is both the working directory and `HOME`, so the program may look
+            // for a dotfile in either.
             if !layout.is_clean() && name.as_encoded_bytes().starts_with(b".") {
                 selection.add(listing, path, &Path::new(workdir::HOME).join(name));
             }

@@ -1,7 +1,14 @@
 //! Peers that misbehave, hang or disconnect.
 
 use super::*;
-use aurora_protocol::agent::Version;
+
+pub(super) fn welcome(term: u64) -> SchedulerMessage {
+    SchedulerMessage::Welcome {
+        term,
+        read_policy: None,
+        feature_level: aurora_base::version::feature_level(),
+    }
+}
 
 /// A scheduler controlled by the test.
 pub(super) struct Raw(pub(super) FrameReader, FrameWriter);
@@ -38,10 +45,7 @@ impl Raw {
     }
 
     pub(super) async fn send(&mut self, message: SchedulerMessage) {
-        self.1
-            .send(&message.encode(Version::V2).unwrap())
-            .await
-            .unwrap();
+        self.1.send(&message.encode().unwrap()).await.unwrap();
     }
 }
 
@@ -55,7 +59,7 @@ fn order_with_lower_term_is_ignored_and_closes_connection() {
         assert!(
             matches!(scheduler.receive().await, Ok(AgentMessage::Hello(h)) if h.highest_term == 0)
         );
-        scheduler.send(SchedulerMessage::welcome(5)).await;
+        scheduler.send(welcome(5)).await;
         assert!(matches!(
             scheduler.receive().await,
             Ok(AgentMessage::Tasks { last: true, .. })
@@ -94,7 +98,7 @@ fn order_with_lower_term_is_ignored_and_closes_connection() {
         assert!(
             matches!(scheduler.receive().await, Ok(AgentMessage::Hello(h)) if h.highest_term == 6)
         );
-        scheduler.send(SchedulerMessage::welcome(5)).await;
+        scheduler.send(welcome(5)).await;
         assert!(scheduler.receive().await.is_err());
         assert!(!agent.fake.disk().starts.contains_key(&task(1)));
     });
@@ -199,10 +203,7 @@ fn agent_is_reported_down_unless_it_reconnects_in_time() {
             reports: Vec::new(),
         };
         for message in [AgentMessage::Hello(Box::new(hello)), last] {
-            mute.writer
-                .send(&message.encode(Version::V2).unwrap())
-                .await
-                .unwrap();
+            mute.writer.send(&message.encode().unwrap()).await.unwrap();
         }
         side.up().await;
         assert!(
@@ -242,7 +243,7 @@ fn agent_leaves_unresponsive_scheduler_after_timeout() {
         let agent = agent(&Arc::default(), impatient);
         let mut mute = Raw::accept(&listener).await;
         mute.receive().await.unwrap();
-        mute.send(SchedulerMessage::welcome(1)).await;
+        mute.send(welcome(1)).await;
         let mut next = soon("another attempt", Raw::accept(&listener)).await;
         assert!(matches!(next.receive().await, Ok(AgentMessage::Hello(_))));
         assert_eq!(agent.status.scheduler(), None);
@@ -266,10 +267,7 @@ fn malformed_messages_do_not_affect_other_agents() {
             last: true,
             reports: Vec::new(),
         };
-        let words = [
-            hello.encode(Version::V2).unwrap(),
-            last.encode(Version::V2).unwrap(),
-        ];
+        let words = [hello.encode().unwrap(), last.encode().unwrap()];
         let mut rng = Rng::from_seed(31);
         for _ in 0..150 {
             let stream = TcpStream::connect(side.address).await.unwrap();

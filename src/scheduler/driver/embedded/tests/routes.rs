@@ -1,8 +1,7 @@
 //! Delivery of route tables.
 
 use super::*;
-use aurora_model::{Capabilities, ExposedPort};
-use aurora_protocol::agent::Version;
+use aurora_model::ExposedPort;
 use aurora_protocol::routes::Route;
 
 fn table(port: u16) -> Arc<RouteTable> {
@@ -32,19 +31,16 @@ fn table(port: u16) -> Arc<RouteTable> {
     })
 }
 
-async fn connect(side: &TestScheduler, name: &str, supports_routes: bool) -> Connection {
+async fn connect(side: &TestScheduler, name: &str) -> Connection {
     let (fake, _reports) = Fake::new(name, &Arc::default());
-    let mut hello = session::hello(&fake, &config(&[side.address], 1), &Default::default());
-    if !supports_routes {
-        hello.profile.capabilities = Capabilities::default();
-    }
+    let hello = session::hello(&fake, &config(&[side.address], 1), &Default::default());
     let stream = TcpStream::connect(side.address).await.unwrap();
     let dialed = frames::dial(stream, Protocol::Agent, &key(1), 1 << 20, TIMEOUT).await;
     let mut connection = dialed.unwrap();
     let (last, reports) = (true, Vec::new());
     let tasks = AgentMessage::Tasks { last, reports };
     for message in [AgentMessage::Hello(Box::new(hello)), tasks] {
-        let bytes = message.encode(Version::V2).unwrap();
+        let bytes = message.encode().unwrap();
         connection.writer.send(&bytes).await.unwrap();
     }
     side.up().await;
@@ -72,7 +68,7 @@ async fn table_before_kill(
 }
 
 #[test]
-fn latest_table_precedes_later_orders_for_capable_agents() {
+fn latest_table_precedes_later_orders() {
     rt::block_on(async {
         let options = EmbeddedOptions {
             orders: 8,
@@ -81,8 +77,7 @@ fn latest_table_precedes_later_orders_for_capable_agents() {
         let side = side(options).await;
         side.driver.lead(1);
         side.driver.set_routes(table(1));
-        let mut new = connect(&side, "new", true).await;
-        let mut old = connect(&side, "old", false).await;
+        let mut new = connect(&side, "new").await;
         assert_eq!(
             table_before_kill(&side, "new", &mut new).await,
             Some(table(1))
@@ -92,10 +87,9 @@ fn latest_table_precedes_later_orders_for_capable_agents() {
             table_before_kill(&side, "new", &mut new).await,
             Some(table(1_000))
         );
-        assert_eq!(table_before_kill(&side, "old", &mut old).await, None);
 
         side.driver.lead(2);
-        let mut new = connect(&side, "new", true).await;
+        let mut new = connect(&side, "new").await;
         assert_eq!(table_before_kill(&side, "new", &mut new).await, None);
     });
 }

@@ -1,9 +1,7 @@
-//! Agents that wait for a new leader while the old one is unresponsive, and compatibility with peers that do not
-//! support waiting.
+//! Agents that wait for a new leader while the old one is unresponsive.
 
-use super::hostile::Raw;
+use super::hostile::{Raw, welcome};
 use super::*;
-use aurora_protocol::agent::Version::{self, V1, V2};
 
 /// Returns a configuration without effective timeouts, so that only messages cause state changes.
 fn config_without_timeout(schedulers: &[SocketAddr]) -> SessionConfig {
@@ -16,7 +14,7 @@ fn config_without_timeout(schedulers: &[SocketAddr]) -> SessionConfig {
 async fn mute(listener: &TcpListener, term: u64) -> Raw {
     let mut leader = Raw::accept(listener).await;
     assert!(matches!(leader.receive().await, Ok(AgentMessage::Hello(_))));
-    leader.send(SchedulerMessage::welcome(term)).await;
+    leader.send(welcome(term)).await;
     let tasks = leader.receive().await;
     assert!(matches!(tasks, Ok(AgentMessage::Tasks { last: true, .. })));
     leader
@@ -109,23 +107,7 @@ fn agent_retries_schedulers_that_reject_and_disconnect() {
 }
 
 #[test]
-fn agent_falls_back_to_version_1_without_hello_reply() {
-    rt::block_on(async {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let _agent = agent(
-            &Arc::default(),
-            config_without_timeout(&[listener.local_addr().unwrap()]),
-        );
-        for expected in [V2, V1, V2] {
-            let mut scheduler = Raw::accept(&listener).await;
-            let hello = scheduler.0.receive().await.unwrap();
-            assert_eq!(Version::of(&hello), Ok(expected));
-        }
-    });
-}
-
-#[test]
-fn only_waiting_agents_stay_connected_to_follower() {
+fn agent_stays_connected_to_follower() {
     rt::block_on(async {
         let side = side(EmbeddedOptions::default()).await;
         side.driver.set_leader(Some("there:8083".to_owned()));
@@ -135,34 +117,23 @@ fn only_waiting_agents_stay_connected_to_follower() {
             let bytes = soon("an answer", connection.reader.receive()).await?;
             Ok::<_, ConnectionError>(SchedulerMessage::decode(&bytes).unwrap())
         };
-        for (version, waits) in [(V1, false), (V2, false), (V1, true), (V2, true)] {
-            side.driver.step_down();
-            let beat = AgentMessage::Heartbeat.encode(version).unwrap();
-            let mut hello = hello.clone();
-            hello.waits_for_leader = waits;
-            let stream = TcpStream::connect(side.address).await.unwrap();
-            let dialed = frames::dial(stream, Protocol::Agent, &key(1), 1 << 20, TIMEOUT).await;
-            let mut connection = dialed.unwrap();
-            for frame in hello.greeting(version).unwrap() {
-                connection.writer.feed(&frame);
-            }
-            connection.writer.flush().await.unwrap();
-            let rejected = receive(&mut connection).await.unwrap();
-            let SchedulerMessage::Reject { leader, .. } = rejected else {
-                panic!("not refused: {rejected:?}");
-            };
-            assert_eq!(leader.as_deref(), Some("there:8083"));
-            if !waits {
-                assert!(receive(&mut connection).await.is_err());
-                continue;
-            }
-            connection.writer.send(&beat).await.unwrap();
-            let response = receive(&mut connection).await.unwrap();
-            assert_eq!(response, SchedulerMessage::Heartbeat);
-            side.driver.lead(3);
-            let welcome = receive(&mut connection).await.unwrap();
-            assert!(matches!(welcome, SchedulerMessage::Welcome { term: 3, .. }));
-        }
+        let stream = TcpStream::connect(side.address).await.unwrap();
+        let dialed = frames::dial(stream, Protocol::Agent, &key(1), 1 << 20, TIMEOUT).await;
+        let mut connection = dialed.unwrap();
+        let hello = AgentMessage::Hello(Box::new(hello)).encode().unwrap();
+        connection.writer.send(&hello).await.unwrap();
+        let rejected = receive(&mut connection).await.unwrap();
+        let SchedulerMessage::Reject { leader, .. } = rejected else {
+            panic!("not refused: {rejected:?}");
+        };
+        assert_eq!(leader.as_deref(), Some("there:8083"));
+        let beat = AgentMessage::Heartbeat.encode().unwrap();
+        connection.writer.send(&beat).await.unwrap();
+        let response = receive(&mut connection).await.unwrap();
+        assert_eq!(response, SchedulerMessage::Heartbeat);
+        side.driver.lead(3);
+        let welcome = receive(&mut connection).await.unwrap();
+        assert!(matches!(welcome, SchedulerMessage::Welcome { term: 3, .. }));
     });
 }
 
