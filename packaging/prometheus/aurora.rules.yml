@@ -249,7 +249,7 @@ groups:
           severity: warning
         annotations:
           summary: No scraped scheduler can fetch the leader's metrics
-          description: The leader runs a release before 0.5.0, is unreachable, or rejects Prometheus' credentials.
+          description: The leader is unreachable, or rejects Prometheus' credentials.
       - alert: AuroraMemberLagging
         expr: max without (instance) (aurora_member_lag_entries > 1000 and aurora_member_up == 1)
         for: 5m

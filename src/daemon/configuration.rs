@@ -21,9 +21,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Exists if an upgrade has found the scheduler's shell file unreadable.
-const SKIP_MARKER: &str = "/etc/aurora/skip-unreadable";
-
 /// A packaged daemon.
 struct Daemon {
     name: &'static str,
@@ -237,8 +234,6 @@ impl Daemon {
         for file in self.shell_files {
             let error = File::open(file).err();
             match error.filter(|it| it.kind() == ErrorKind::PermissionDenied) {
-                // With this marker, the startup script skips the unreadable file and prints its own warning.
-                Some(_) if has_same_access && Path::new(SKIP_MARKER).exists() => {}
                 Some(error) if has_same_access => {
                     let cause = advice::explain_read(Path::new(file), &error);
                     return Err(Failure::new(format!("cannot read {file}: {cause}")));

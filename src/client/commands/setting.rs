@@ -203,14 +203,13 @@ fn shown(setting: &SettingSummary) -> String {
 
 fn describe(exception: &SettingException) -> String {
     let host = exception.host.as_deref().unwrap_or_default();
-    match &exception.value {
-        Some(value) => format!("{host} (own flag: {value})"),
-        None => format!("{host} (agent too old: upgrade it)"),
-    }
+    let value = exception.value.as_deref().unwrap_or_default();
+    format!("{host} (own flag: {value})")
 }
 
 fn to_json(setting: &SettingSummary) -> Value {
-    let exception = |it: &SettingException| json!({"host": it.host, "value": it.value, "too_old": it.value.is_none()});
+    let exception =
+        |it: &SettingException| json!({"host": it.host, "value": it.value, "too_old": false});
     let updated = setting
         .updated_ms
         .and_then(|it| jiff::Timestamp::from_millisecond(it).ok());

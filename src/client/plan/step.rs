@@ -605,7 +605,7 @@ impl Step {
         let result = session.call_ok(&self.key.cluster, &request, Retry::Always, COMMAND_FAILURE);
         if let Some(ResponseResult::PopulateJobResult(found)) = result? {
             self.misfit = found.misfit.zip(found.misfit_reason.clone());
-            for finding in found.findings.unwrap_or_default().items {
+            for finding in found.into_findings() {
                 if finding.kind == Some(FindingKind::TakenOver) {
                     let files = finding.text.unwrap_or_default();
                     self.hints.push(format!(

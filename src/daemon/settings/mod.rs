@@ -120,10 +120,7 @@ impl SettingsSource for LiveSettings {
 
     fn summaries(&self, tables: &Tables, view: &View) -> Vec<SettingSummary> {
         let mut schedulers = summary::peers(&self.log);
-        schedulers.push((
-            self.engine.scheduler.to_string(),
-            Some(self.flags.own_flags()),
-        ));
+        schedulers.push((self.engine.scheduler.to_string(), self.flags.own_flags()));
         let agents = summary::agents(view);
         let all = NAMES.iter().filter_map(|it| Settable::named(it).ok());
         all.map(|it| {

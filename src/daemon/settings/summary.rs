@@ -20,13 +20,13 @@ const UNIFORM: [&str; 6] = [
     "registry_ca_file",
 ];
 
-/// A host's name with the own flags of its daemon, or `None` if that is too old to apply settings.
-type Host = (String, Option<OwnFlags>);
+/// A host's name with the own flags of its daemon.
+type Host = (String, OwnFlags);
 
 pub(super) fn peers(log: &LogHandle) -> Vec<Host> {
     let host = |it: MemberInfo| {
         let name = HostPort::parse(&it.address)?.host.to_owned();
-        Some((name, Some(it.settings?.own_flags.clone())))
+        Some((name, it.settings?.own_flags.clone()))
     };
     log.members()
         .into_iter()
@@ -36,16 +36,10 @@ pub(super) fn peers(log: &LogHandle) -> Vec<Host> {
 }
 
 pub(super) fn agents(view: &View) -> Vec<Host> {
-    let host = |it: &AgentView| {
-        let applies_settings = it.profile.capabilities.has(Capability::Settings);
-        (
-            it.host.clone(),
-            applies_settings.then(|| it.profile.own_flags.clone()),
-        )
-    };
+    let host = |it: &AgentView| (it.host.clone(), it.profile.own_flags.clone());
     view.agents
         .iter()
-        .filter(|it| it.connected)
+        .filter(|it| it.connected && it.profile.capabilities.has(Capability::Settings))
         .map(host)
         .collect()
 }
@@ -63,14 +57,10 @@ pub(super) fn of(
     let comparable = value.as_ref().filter(|_| settings::is_printable(name));
     let expected = comparable.and_then(|it| setting.canonical(it));
     let exception = |(host, flags): &Host| {
-        let own = flags.as_ref().and_then(|it| it.get(name));
-        let differs = match own {
-            Some(own) => Some(own) != expected.as_ref(),
-            None => flags.is_none() && stored.is_some(),
-        };
-        differs.then(|| SettingException {
+        let own = flags.get(name)?;
+        (Some(own) != expected.as_ref()).then(|| SettingException {
             host: Some(host.clone()),
-            value: own.cloned(),
+            value: Some(own.clone()),
         })
     };
     let mut exceptions = Vec::from_iter(hosts.iter().filter_map(exception));
@@ -93,7 +83,7 @@ pub(super) fn of(
 }
 
 fn is_uniform(name: &str, hosts: &[Host]) -> bool {
-    let reported = hosts.iter().filter_map(|(_, flags)| flags.as_ref());
+    let reported = hosts.iter().map(|(_, flags)| flags);
     let mut values = reported.map(|it| it.get(name).map_or("", String::as_str));
     values
         .next()

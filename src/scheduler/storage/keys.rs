@@ -42,11 +42,6 @@ pub struct HostKeyRecord {
     pub state: KeyState,
 }
 
-impl HostKeyRecord {
-    /// The feature level that introduced host keys and rotations.
-    pub const LEVEL: u32 = 6;
-}
-
 /// The result of a rotation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rotation {

@@ -135,7 +135,7 @@ pub enum Op {
         job: JobKey,
         instance: InstanceId,
     },
-    /// Removes the record of a host. Needs feature level [`Op::REMOVE_HOST_LEVEL`].
+    /// Removes the record of a host.
     RemoveHost {
         /// The host name.
         host: String,
@@ -182,11 +182,6 @@ pub enum Op {
     RemoveSetting {
         name: String,
     },
-}
-
-impl Op {
-    /// The feature level that introduced [`Op::RemoveHost`].
-    pub const REMOVE_HOST_LEVEL: u32 = 2;
 }
 
 /// The current leader's announcement of its term and addresses.

@@ -16,11 +16,6 @@ pub struct RemovedHost {
     pub agents: BTreeSet<AgentId>,
 }
 
-impl RemovedHost {
-    /// The feature level that introduced these records.
-    pub const LEVEL: u32 = 4;
-}
-
 /// The table of removed hosts.
 #[derive(Clone, Debug, Default)]
 pub struct RemovedHosts {

@@ -19,9 +19,6 @@ pub struct RestoreRecord {
 }
 
 impl RestoreRecord {
-    /// The feature level that introduced this record.
-    pub const LEVEL: u32 = 7;
-
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -18,10 +18,6 @@ pub enum Capability {
     Runtime = 2,
     /// Serves task pages and sandbox files through the scheduler. No task requires it.
     ObserverRelay = 3,
-    /// Implements [`ExposedPort::target`](crate::ExposedPort::target).
-    FixedPorts = 5,
-    /// Implements [`RuntimeConfig::stop_timeout_secs`](crate::RuntimeConfig::stop_timeout_secs).
-    StopTimeout = 6,
     /// Implements [`Network::Private`](crate::Network::Private).
     PrivateNetwork = 7,
     /// Probes its host, and reports the next three. A Mesos agent does not.
@@ -34,12 +30,6 @@ pub enum Capability {
     PrivilegedPorts = 11,
     /// Implements [`DataClaim`](crate::DataClaim) and [`DataDirectory::of`](crate::DataDirectory::of).
     DataIdentity = 16,
-    /// Implements builds, temporary tasks, rendered files, secret files and the defaults of a string `command`.
-    SourceDeploy = 17,
-    /// Implements [`ExposedPort::is_http`](crate::ExposedPort::is_http).
-    HttpPorts = 18,
-    /// Implements the `build_steps` and the `rebuild_id` of a [`RuntimeConfig`](crate::RuntimeConfig).
-    BuildSteps = 19,
     /// Gives a task without an image its own view of the host's file system.
     HostView = 20,
     /// Implements [`Isolation`](crate::Isolation).
@@ -83,13 +73,8 @@ impl Capability {
             Self::ImageUsers => "Agent cannot run an image without processes: see its log",
             Self::Runtime
             | Self::ObserverRelay
-            | Self::FixedPorts
-            | Self::StopTimeout
             | Self::Init
             | Self::DataIdentity
-            | Self::SourceDeploy
-            | Self::HttpPorts
-            | Self::BuildSteps
             | Self::Settings
             | Self::Probes
             | Self::Databases => {
@@ -266,8 +251,6 @@ pub struct CloneOrigin {
 }
 
 impl AgentProfile {
-    /// The feature level from which schedulers use `missing_users`. Below it, an agent fails the task instead.
-    pub const MISSING_USERS_LEVEL: u32 = 3;
     /// Maximum number of entries in `missing_users`.
     pub const MISSING_USERS_MAX: usize = 256;
 }

@@ -48,10 +48,6 @@ impl DatabaseServer {
 }
 
 impl Backup {
-    /// The feature level that introduced the lineage of backups, and the result of their maintenance.
-    pub const LINEAGE_LEVEL: u32 = 8;
-    /// The feature level that introduced `database`, the order of a round, and copies of idle directories.
-    pub const ROUND_LEVEL: u32 = 9;
     /// The path of the executor in a backup's task.
     pub const PROGRAM: &str = "/.aurora/executor";
     /// The executor's subcommand.
@@ -139,19 +135,6 @@ pub struct BackupRecord {
 }
 
 impl BackupRecord {
-    /// Returns the record without the parts that a log of this feature level cannot store.
-    #[must_use]
-    pub fn for_level(mut self, level: u32) -> Self {
-        if level < Backup::LINEAGE_LEVEL {
-            self.fault = self.fault.or(self.maintenance_fault.take());
-        }
-        if level < Backup::ROUND_LEVEL {
-            self.has_sqlite = false;
-            self.has_unsafe_sqlite = false;
-        }
-        self
-    }
-
     /// Marks the repository as damaged until a full check passes. Later backups reuse damaged data, and a sampled check
     /// would probably miss it.
     pub fn mark_damaged(&mut self) {

@@ -226,9 +226,6 @@ impl Network {
 }
 
 impl RuntimeConfig {
-    /// The feature level that introduced it.
-    pub const LEVEL: u32 = 3;
-
     /// The value of `instances` in a job file that sets [`Self::is_per_host`].
     pub const PER_HOST: &str = "per-host";
 
@@ -246,19 +243,6 @@ impl RuntimeConfig {
     /// Whether the job uses none of these fields.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-
-    /// Whether the job needs [`Capability::SourceDeploy`](crate::Capability::SourceDeploy).
-    pub fn is_source_deploy(&self) -> bool {
-        self.burst != Burst::default()
-            || self.has_no_new_privileges
-            || self.has_build()
-            || !self.named_secrets.is_empty()
-            || self.temporary.is_some()
-            || self
-                .files
-                .iter()
-                .any(|it| it.to.is_some() || it.is_rendered)
     }
 
     /// The job's build, or its steps.

@@ -13,7 +13,6 @@
 //! Input is untrusted until the handshake proves that the peer holds the key. Until then a connection is limited to 128
 //! bytes, a few seconds, and one of a bounded number of slots.
 
-pub mod compare;
 pub mod frames;
 pub mod gssapi;
 pub mod host_key;

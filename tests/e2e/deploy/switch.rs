@@ -282,7 +282,10 @@ fn bare_port_must_speak_http_and_answer_as_well_as_before() {
     let output = app.deploy(&format!("web('rootless1', {brief})"), "", 4);
     assert_has(&output, &["returned status 500"]);
 
-    let tcp = format!("web('rootless1')(expose=Expose('http', {}, http=False))", app.ports[0]);
+    let tcp = format!(
+        "web('rootless1')(expose=Expose('http', {}, http=False))",
+        app.ports[0]
+    );
     app.deploy(&tcp, "", 0);
     app.deploy("web('rootless2')", "", 0);
     // There is no other task to compare with, but the version has been accepted.

@@ -184,7 +184,8 @@ fn failed_and_incomplete_backups_are_reported() {
         return;
     };
     let one = storage.host(&network, "one", 1, "deb");
-    one.ok("install -m 0600 /dev/null /etc/aurora/private; touch /etc/aurora/unprotected");
+    one.ok("install -m 0600 /dev/null /etc/aurora/private");
+    one.ok("echo -protected_mode=false > /etc/aurora/scheduler.d/local.flags");
     one.initialize();
     one.rejects(&format!("setpriv --reuid games env {SETUP}"), "Only root");
     one.rejects(

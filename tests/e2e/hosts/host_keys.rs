@@ -6,7 +6,8 @@ use aurora_harness::world::{AURORA, World, client_program, processes_below, role
 use aurora_net::host_key::HostKey;
 use aurora_net::keyring::{self, Renewal};
 use aurora_net::keys::{self, KeyKind};
-use aurora_net::{Protocol, compare, frames, machine, rt};
+use aurora_net::noise::HandshakeError;
+use aurora_net::{Protocol, frames, machine, rt};
 use aurora_protocol::bundles::{self, BundleId, Request, Response};
 use aurora_storage::Tables;
 use aurora_storage::backup::Decoder;
@@ -48,13 +49,14 @@ fn accepts(world: &World, port: u16, protocol: Protocol, file: &str, kind: KeyKi
         keys::load(&world.path(file), kind).unwrap(),
         format!("127.0.0.1:{port}"),
     );
-    rt::block_on(compare::holds_same_key(
-        &address,
-        protocol,
-        &key,
-        Duration::from_secs(30),
-    ))
-    .unwrap()
+    rt::block_on(async {
+        let stream = smol::net::TcpStream::connect(address).await.unwrap();
+        match frames::dial(stream, protocol, &key, 64, Duration::from_secs(30)).await {
+            Ok(_) => true,
+            Err(frames::ConnectionError::Handshake(HandshakeError::WrongKey(_))) => false,
+            Err(error) => panic!("{error}"),
+        }
+    })
 }
 
 fn set_secret(world: &World, name: &str) {

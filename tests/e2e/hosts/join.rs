@@ -286,7 +286,7 @@ fn rejected_join_changes_nothing() {
     three.rejects(&format!("{join} --advertise one"), "in use");
     three.ok("echo -peer_ip=127.0.0.1 > /etc/aurora/scheduler.d/local.flags");
     three.rejects(&join, "one:8083 cannot reach this host");
-    three.ok("rm /etc/aurora/scheduler.d/local.flags; touch /etc/aurora/unprotected");
+    three.ok("echo -protected_mode=false > /etc/aurora/scheduler.d/local.flags");
     three.rejects(&join, "more permissive than the cluster");
 
     two.create_job("two");
@@ -297,7 +297,7 @@ fn rejected_join_changes_nothing() {
     two.start();
 
     // As on cloud hosts, neither side resolves the other's name.
-    three.ok("rm /etc/aurora/unprotected; sed -i '/ one$/d' /etc/hosts");
+    three.ok("rm /etc/aurora/scheduler.d/local.flags; sed -i '/ one$/d' /etc/hosts");
     three.rejects(&join, "cannot resolve the name one");
     // A worker also joins if it cannot store the leader's name.
     three.ok("mount --bind -o ro /etc/hosts /etc/hosts");
@@ -366,7 +366,7 @@ fn open_scheduler_invites_only_for_root() {
         return;
     };
     let one = network.host("one", 1, "deb");
-    one.ok("touch /etc/aurora/unprotected");
+    one.ok("echo -protected_mode=false > /etc/aurora/scheduler.d/local.flags");
     one.initialize();
     one.rejects(&format!("{AS_USER} aurora host invite"), "Only root");
     one.prints("aurora host invite --json", "\"role\": \"worker\"");

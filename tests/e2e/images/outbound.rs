@@ -52,7 +52,8 @@ fn host_and_link_local_addresses_are_blocked_unless_allowed() {
     world.start_agent_as([world.agent_args(), vec![socket]].concat());
     let image = format!("image='{}', network='private'", engine.name());
     for (job, allowed, host, link_local) in [
-        ("old", "", true, true),
+        ("default", "", false, false),
+        ("both", "network_allow=['host', 'link-local']", true, true),
         ("none", "network_allow=[]", false, false),
         ("host", "network_allow=['host']", true, false),
         ("link", "network_allow=['link-local']", false, true),

@@ -250,7 +250,10 @@ fn docker_container_is_reachable_only_at_its_exposed_ports() {
         ],
         &[],
     );
-    let image = format!("container=Docker(image='{}')", engine.name());
+    let image = format!(
+        "container=Docker(image='{}'), network_allow='host'",
+        engine.name()
+    );
     let read = |address: &str| {
         io::read_to_string(TcpStream::connect_timeout(
             &address.parse().unwrap(),

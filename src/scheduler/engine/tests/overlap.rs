@@ -43,7 +43,7 @@ fn other_job(cpus: i64) -> TaskConfig {
 
 fn add_host(world: &mut World, name: &str) {
     let agent = world.agents.entry(AgentId::new(name)).or_default();
-    let capabilities = [Capability::Runtime, Capability::FixedPorts];
+    let capabilities = [Capability::Runtime];
     agent.profile.capabilities = capabilities.into_iter().collect();
     agent.attributes = vec![Attribute {
         name: "host".to_owned(),

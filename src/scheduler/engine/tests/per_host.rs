@@ -252,7 +252,7 @@ fn port_stays_forwarded_until_every_instance_is_per_host() {
     let mut world = World::new(5);
     for name in ["a", "b"] {
         let profile = &mut world.agents.entry(AgentId::new(name)).or_default().profile;
-        profile.capabilities = profile.capabilities.with(Capability::FixedPorts);
+        profile.capabilities = profile.capabilities.with(Capability::Runtime);
         join(&mut world, name);
     }
     let (mut old, mut new) = (per_host(1), per_host(2));

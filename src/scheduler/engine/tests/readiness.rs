@@ -64,9 +64,7 @@ fn privileged_target_avoids_only_hosts_that_cannot_grant_it() {
 fn fixed_port_admits_one_task_per_host() {
     let mut world = World::new(1);
     let profile = &mut world.agents.entry(AgentId::new("a")).or_default().profile;
-    profile.capabilities = [Capability::Runtime, Capability::FixedPorts]
-        .into_iter()
-        .collect();
+    profile.capabilities = [Capability::Runtime].into_iter().collect();
     world.agent_up("a");
     world.submit(&create(with_target(8000, 80), 2));
     world.run_until_idle();
@@ -185,9 +183,7 @@ fn unready_task_is_a_fallback_only_for_agents_with_links() {
 #[test]
 fn closed_ports_admit_agents_without_links_and_the_members_of_a_job() {
     let mut world = World::with(1, |it| it.closes_task_ports = true);
-    let current = [Capability::Runtime, Capability::FixedPorts]
-        .into_iter()
-        .collect();
+    let current = [Capability::Runtime].into_iter().collect();
     for (agent, capabilities, link_port) in [
         ("a", current, Some(32_000)),
         ("unlinked", Default::default(), None),

@@ -20,9 +20,7 @@ fn worker(priority: i32) -> TaskConfig {
 fn with_workers(count: u32) -> World {
     let mut world = World::with(1, |it| it.update_affinity = Some(Duration::from_secs(180)));
     let profile = &mut world.agents.entry(AgentId::new("a")).or_default().profile;
-    profile.capabilities = [Capability::Runtime, Capability::StopTimeout]
-        .into_iter()
-        .collect();
+    profile.capabilities = [Capability::Runtime].into_iter().collect();
     world.agent_up("a");
     world.submit(&create(worker(0), count));
     world.run_all();
@@ -60,17 +58,6 @@ fn update_affinity_outlasts_the_stop_timeout() {
         world.engine.view().counters["update_affinity_cache_size"],
         1
     );
-}
-
-#[test]
-fn agent_that_would_ignore_the_stop_timeout_is_not_used() {
-    let mut world = World::new(1);
-    let profile = &mut world.agents.entry(AgentId::new("a")).or_default().profile;
-    profile.capabilities = [Capability::Runtime].into_iter().collect();
-    world.agent_up("a");
-    world.submit(&create(worker(0), 1));
-    world.run_until_idle();
-    assert_eq!(world.reasons(), [Capability::StopTimeout.missing_reason()]);
 }
 
 #[test]

@@ -55,7 +55,7 @@ impl Service {
         let mut world = World::new(1);
         for host in hosts {
             let profile = &mut world.agents.entry(AgentId::new(host)).or_default().profile;
-            profile.capabilities = profile.capabilities.with(Capability::HttpPorts);
+            profile.capabilities = profile.capabilities.with(Capability::Runtime);
             join(&mut world, host);
         }
         let update = world.started(&start(web(1), 3, switch(3)));

@@ -81,7 +81,7 @@ fn stopped_version_is_an_outage_unless_its_probe_got_status_500() {
         let mut world = World::new(1);
         let agent = AgentId::new("a");
         let profile = &mut world.agents.entry(agent.clone()).or_default().profile;
-        profile.capabilities = profile.capabilities.with(Capability::HttpPorts);
+        profile.capabilities = profile.capabilities.with(Capability::Runtime);
         join(&mut world, "a");
         let first = world.started(&start(web(1), 1, guarded(1)));
         world.conclude(&first);

@@ -147,7 +147,7 @@ impl BuildRelay {
                     let may_return =
                         left.is_some_and(|at| clock::now().since(*at) < BUILD_HOST_GRACE);
                     (agent.connected || may_return)
-                        && agent.profile.capabilities.has(Capability::BuildSteps)
+                        && agent.profile.capabilities.has(Capability::Runtime)
                 }
                 // After a failover, a host that has the result may not have connected to this leader yet.
                 None => clock::now() < view.reconnect_deadline,

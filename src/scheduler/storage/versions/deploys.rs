@@ -30,11 +30,6 @@ pub struct DeployedChange {
     pub follows_batch: bool,
 }
 
-impl DeployedChange {
-    /// The feature level that introduced this record.
-    pub const LEVEL: u32 = 7;
-}
-
 /// The state of a job before a deploy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EarlierState {
@@ -49,11 +44,6 @@ pub struct EarlierState {
     pub was_updating: bool,
     /// The start of the first deploy that had planned to change the job, and had not done so yet.
     pub behind_since: Option<Timestamp>,
-}
-
-impl EarlierState {
-    /// The feature level that introduced this record, [`PendingChange`] and the messages of versions.
-    pub const LEVEL: u32 = 8;
 }
 
 /// Marks a job that a deploy has planned to change, until that change has succeeded.

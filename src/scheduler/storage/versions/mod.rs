@@ -44,9 +44,6 @@ pub struct JobVersion {
 }
 
 impl JobVersion {
-    /// The feature level of [`Self::has_failed_requests`].
-    pub const FAILED_REQUESTS_LEVEL: u32 = 9;
-
     /// Creates a version without a number; the number is assigned when it is recorded.
     pub fn new(
         job: JobConfiguration,
@@ -192,11 +189,6 @@ pub struct Application {
     pub pending: Option<PendingChange>,
 }
 
-impl Application {
-    /// The feature level that introduced applications.
-    pub const LEVEL: u32 = 6;
-}
-
 /// The versions and the state of one job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobRecord {
@@ -208,9 +200,6 @@ pub struct JobRecord {
 }
 
 impl JobRecord {
-    /// The feature level that introduced job records.
-    pub const LEVEL: u32 = 3;
-
     pub(crate) fn new(version: Arc<JobVersion>) -> Self {
         Self {
             current: version.number,

@@ -18,7 +18,7 @@ thrift_struct! {
     /// A host that does not follow a setting.
     SettingException {
         1 host "host": opt String,
-        // The value of the host's own flag. Absent if its agent does not apply settings.
+        // The value of the host's own flag.
         2 value "value": opt String,
     }
 
