@@ -4,8 +4,8 @@ use super::join::{Host, Network};
 use aurora_harness::world::wait;
 
 const JOB: &str =
-    "jobs = [Service(cluster='local', role='games', environment='prod', name='db', expose=7000,
-    constraints={'host': 'two'}, command='exec python3 -m http.server $PORT')]";
+    "jobs = [Service(cluster='local', role='games', environment='prod', name='db',
+    expose=Expose('http', 7000, http=False), constraints={'host': 'two'}, command='exec python3 -m http.server $PORT')]";
 /// Opens an idle connection, and creates a file when it is closed.
 const HOLD: &str = "bash -c 'cat < /dev/tcp/127.0.0.1/7000; touch /run/closed' > /dev/null 2>&1 &";
 
