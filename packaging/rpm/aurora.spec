@@ -401,7 +401,26 @@ fi
 - Such a job is rejected with edition = 1: delete that line. If it is deployed
   without isolation, its plan is rejected until the file states isolate=True or
   isolate=False.
-- At level 10, clients before 0.9.0 cannot deploy such a job. Upgrade them.
+- Every upload leaves out the job file and what Git ignores, also that of a job
+  with only a task. Name an ignored path in files to upload it.
+  clean_upload=False is rejected: remove it, and list the job file with ! in
+  .auroraignore if the job needs it.
+- At level 10, a client before 0.10.0 cannot deploy a new or changed job with
+  command or image, except that of 0.9.0 with edition = 3. Upgrade the clients.
+  This client needs schedulers of 0.9.0 or later.
+- On Mesos, a job with command or image gets only the defaults that Mesos can
+  run. Upgrade the schedulers before the clients.
+- GET /backup never wraps a backup, so clients before 0.7.0 cannot save one.
+  Wrapped backups still restore.
+- The client's User-Agent is aurora/VERSION instead of Aurora V2. Adapt proxy
+  rules that match it.
+- A build that startBuild began is canceled 30 seconds after the last call with
+  awaited, even if there never was one. Repeat that call while you wait.
+- /logconfig no longer accepts aurora_http and aurora_site. Use aurora_routes
+  and aurora_middleware.
+- The executor that a wrapper starts, and an observer on Mesos, must be of 0.9.0
+  or later. The upgrade closes the connections of a forwarder of 0.6.0 or
+  earlier that is still running.
 
 * Mon Jan 04 2027 The Aurora developers <aurora@aurora.invalid> - 0.9.0-1
 - Feature level 9. Read upgrade.md in the manual first: it lists the changes

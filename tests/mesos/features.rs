@@ -117,6 +117,10 @@ fn try_feature(world: &World, feature: &str) -> Outcome {
             let fields = "command='grep NoNewPrivs:.1 /proc/self/status', stop_timeout_secs=5";
             outcome(&try_create(world, "command", "", fields))?;
             wait_for(world, "command", S::Finished);
+            // Only the defaults give way. A job that asks for isolation must never run without it.
+            let isolated = try_create(world, "isolated", "", "command='true', isolate=True");
+            let is_mesos = world.flags.iter().any(|it| it.contains("mesos_master"));
+            assert_eq!(isolated.status.success(), !is_mesos, "{}", text(&isolated));
         }
         "resources without a limit" => run(world, "burst", "true", "burst='ram'")?,
         "disk limit" => {

@@ -341,7 +341,8 @@ fn steps_run_in_every_kind_of_image() {
     let (image, _) = &engine.image;
     let world = containers::world("steps-image", &engine, &[], &[]);
     let source = format!(
-        "image = '{image}'
+        "edition = 3
+image = '{image}'
 base = Service(cluster='local', role='nobody', environment='devel', update_config=UpdateConfig(watch_secs=0),
   build=['test ! -e /usr/bin/env && mkdir out && touch gone $AURORA_BUILD_CACHE/file',
          'rm gone && echo built > out/file && ln -s $PWD/out/file link'])

@@ -158,7 +158,11 @@ fn private_network_reaches_out_but_not_the_hosts_loopback() {
     let image = format!("image='{}', network='private'", engine.name());
     let server = "command=['busybox', 'httpd', '-f', '-p', '[::1]:{{thermos.ports[http]}}']";
     let expose = "expose=[Expose('http', 8080, target=80)]";
-    create(&world, "My_web", &format!("{image}, {server}, {expose}"));
+    create(
+        &world,
+        "My_web",
+        &format!("{image}, {server}, {expose}, network_allow='host'"),
+    );
     wait_for_status(&world, "My_web", "private network: install slirp4netns, or");
 
     let mut install = Command::new("nsenter");

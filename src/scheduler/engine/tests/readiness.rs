@@ -37,11 +37,11 @@ fn with_target(port: u16, target: u16) -> TaskConfig {
 
 #[test]
 fn privileged_target_avoids_only_hosts_that_cannot_grant_it() {
-    use Capability::{FixedPorts, Init, PrivilegedPorts, Runtime};
-    let old_kernel = [Runtime, FixedPorts, Init];
-    let new_kernel = [Runtime, FixedPorts, Init, PrivilegedPorts];
+    use Capability::{Init, PrivilegedPorts, Runtime};
+    let old_kernel = [Runtime, Init];
+    let new_kernel = [Runtime, Init, PrivilegedPorts];
     for (capabilities, role, target, is_placed) in [
-        (&[Runtime, FixedPorts][..], "www", 80, true),
+        (&[Runtime][..], "www", 80, true),
         (&old_kernel, "www", 80, false),
         (&old_kernel, "www", 1024, true),
         (&old_kernel, "root", 80, true),

@@ -21,9 +21,9 @@ pub(super) fn cluster(hosts: &[&str]) -> World {
 }
 
 pub(super) fn join(world: &mut World, host: &str) {
-    use Capability::{DataIdentity, Runtime, SourceDeploy};
+    use Capability::{DataIdentity, Runtime};
     let fake = world.agents.entry(AgentId::new(host)).or_default();
-    fake.profile.capabilities = [Runtime, DataIdentity, SourceDeploy].into_iter().collect();
+    fake.profile.capabilities = [Runtime, DataIdentity].into_iter().collect();
     fake.host = Some(host.to_owned());
     world.agent_up(host);
 }
