@@ -117,10 +117,6 @@ fn try_feature(world: &World, feature: &str) -> Outcome {
             let fields = "command='grep NoNewPrivs:.1 /proc/self/status', stop_timeout_secs=5";
             outcome(&try_create(world, "command", "", fields))?;
             wait_for(world, "command", S::Finished);
-            // Only the defaults give way. A job that asks for isolation must never run without it.
-            let isolated = try_create(world, "isolated", "", "command='true', isolate=True");
-            let is_mesos = world.flags.iter().any(|it| it.contains("mesos_master"));
-            assert_eq!(isolated.status.success(), !is_mesos, "{}", text(&isolated));
         }
         "resources without a limit" => run(world, "burst", "true", "burst='ram'")?,
         "disk limit" => {
@@ -224,4 +220,10 @@ fn feature_table_holds_for_mesos() {
     };
     start_scheduler(&mut world, &mesos);
     check_column(&world, 2);
+    // Only the defaults give way. A job that asks for isolation must never run without it.
+    for fields in ["isolate=True", "paths='/srv'"] {
+        let output = try_create(&world, "asks", "", &format!("command='true', {fields}"));
+        let rejection = outcome(&output).unwrap_err();
+        assert!(rejection.contains("not supported on Mesos"), "{rejection}");
+    }
 }
