@@ -33,6 +33,7 @@ import upgrade
 import upgrade_application
 import upgrade_cluster
 import upgrade_data
+import upgrade_refusal
 import upgrade_web
 import workloads
 import zookeeper
@@ -110,6 +111,11 @@ SCENARIOS = {
         upgrade_cluster.downgrade_opens_nothing,
         upgrade_cluster.mixed_cluster_deploys,
         upgrade_cluster.raised_level_changes_no_job,
+    ],
+    "upgrade-refusal": [
+        upgrade_refusal.forgotten_worker_prevents_the_upgrade,
+        upgrade_refusal.skipped_configuration_prevents_the_upgrade,
+        upgrade_refusal.upgrade_succeeds_once_both_are_corrected,
     ],
     "upgrade-app": [
         upgrade_application.open_installation_of_the_first_release_runs_a_job,
@@ -298,6 +304,10 @@ def missing_requirement(name):
         "upgrade-web": (
             all(map(upgrade.packages, upgrade_web.RELEASES)) and shutil.which("pebble") and shutil.which("restic"),
             "no packages of 0.7.0 and 0.8.0 in $AURORA_RELEASES, no pebble, or no restic",
+        ),
+        "upgrade-refusal": (
+            upgrade.packages("0.8.0") and upgrade.packages("0.9.0"),
+            "no packages of 0.8.0 and 0.9.0 in $AURORA_RELEASES",
         ),
         "public": (upgrade.packages("0.9.0"), "no packages of 0.9.0 in $AURORA_RELEASES"),
         "zookeeper": (zookeeper.JAR.exists(), "ZooKeeper is not installed"),
