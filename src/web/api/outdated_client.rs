@@ -11,7 +11,8 @@ use std::sync::Arc;
 /// The `User-Agent` of Apache Aurora's client. Ours sent it too, before it began to send its version.
 const UNVERSIONED_AGENT: &str = "Aurora V2";
 
-/// Below this feature level, the upgrade can still be rolled back, so users may not have upgraded their clients.
+/// Below this feature level, the upgrade can still be rolled back, so an outdated client may still deploy a job
+/// that does not have the current defaults yet.
 const LEVEL: u32 = 10;
 
 impl Api {
@@ -31,19 +32,25 @@ impl Api {
         };
         // The method itself rejects an invalid configuration.
         let config = validate::task(&settings.rules, given, u32::try_from(count).unwrap_or(0));
-        let Some(mut config) = config.ok().filter(lacks_defaults) else {
+        let Some(mut config) = config.ok().filter(|it| !it.runtime.has_clean_workdir) else {
             return Ok(());
         };
         let tables = self.scheduler.read().await?;
-        if tables.level() < LEVEL {
+        let record = tables.job_record(&config.job);
+        let stored = record.as_ref().map(|it| &it.current().job.task);
+        let drops_defaults = stored.is_some_and(|it| {
+            it.runtime.has_clean_workdir
+                || it.runtime.is_restricted() && !config.runtime.is_restricted()
+        });
+        if !drops_defaults && (tables.level() < LEVEL || !is_short(&config)) {
             return Ok(());
         }
         self.choose_network(&mut config);
         self.inherit_rebuild(Some(given), &mut config);
         let mut config = Arc::new(config);
-        if let Some(record) = tables.job_record(&config.job) {
+        if let Some(stored) = stored {
             self.resolve_secrets(&mut config).await?;
-            if is_same_config(&record.current().job.task, &config) {
+            if is_same_config(stored, &config) {
                 return Ok(());
             }
         }
@@ -72,14 +79,11 @@ fn submitted(request: &Request) -> Option<(&api::TaskConfig, i32)> {
     Some((job.task_config.as_ref()?, job.instance_count))
 }
 
-/// Whether a job has a string `command`, an image without processes or isolation, but not the clean working directory
-/// that is a default of those. Backup jobs and the edge never have one.
-fn lacks_defaults(config: &TaskConfig) -> bool {
+/// Whether a job has a string `command`, an image without processes or isolation, and so should have a clean working
+/// directory. Backup jobs and the edge never have one.
+fn is_short(config: &TaskConfig) -> bool {
     let runtime = &config.runtime;
-    let is_short =
-        runtime.has_no_new_privileges || runtime.image_process.is_some() || runtime.is_isolated();
-    is_short
-        && !runtime.has_clean_workdir
+    (runtime.has_no_new_privileges || runtime.image_process.is_some() || runtime.is_isolated())
         && runtime.backup.is_none()
         && !edge::is_edge(&config.job)
 }

@@ -44,7 +44,7 @@ fn requests(job: &JobConfiguration) -> [Request; 5] {
 }
 
 #[test]
-fn only_a_new_or_changed_short_job_without_the_defaults_is_rejected() {
+fn only_a_change_that_lacks_or_drops_the_defaults_is_rejected() {
     const OLD: &str = "Aurora V2";
     let mut changed = short("stored", false);
     changed.task_config.as_mut().unwrap().max_task_failures = 7;
@@ -62,19 +62,29 @@ fn only_a_new_or_changed_short_job_without_the_defaults_is_rejected() {
         (edge, OLD, 10, false, false),
         (description("new"), OLD, 10, false, false),
         (short("new", false), OLD, 9, false, false),
+        (short("moved", false), OLD, 9, false, true),
+        (description("moved"), OLD, 9, false, true),
+        (description("isolated"), OLD, 9, false, true),
+        (short("moved", true), OLD, 9, false, false),
+        (description("moved"), "aurora/0.10.0", 9, false, false),
         (short("new", false), OLD, 10, true, false),
         (short("new", false), "aurora/0.10.0", 10, false, false),
         (short("new", false), "gorealis v1.24.1", 10, false, false),
     ] {
         let mut tables = Tables::default();
         tables.set_level(level);
-        let stored = validate::job(&Rules::default(), &short("stored", false)).unwrap();
-        let add = Op::AddTasks {
-            config: stored.task,
-            tasks: vec![(0, aurora_model::TaskId::new("stored"))],
-            event: event(aurora_model::ScheduleStatus::Pending, 1),
-        };
-        tables.apply(&add).unwrap();
+        let mut isolated = short("isolated", false);
+        let task = isolated.task_config.as_mut().unwrap();
+        task.runtime.as_mut().unwrap().isolation = Some(Default::default());
+        for stored in [short("stored", false), short("moved", true), isolated] {
+            let config = validate::job(&Rules::default(), &stored).unwrap().task;
+            let add = Op::AddTasks {
+                tasks: vec![(0, aurora_model::TaskId::new(config.job.name()))],
+                config,
+                event: event(aurora_model::ScheduleStatus::Pending, 1),
+            };
+            tables.apply(&add).unwrap();
+        }
         let mut config = ApiConfig::default();
         config.rules.is_mesos = is_mesos;
         let scheduler = Handle::scripted(tables, View::default(), |_, _| unreachable!());
