@@ -18,7 +18,7 @@ const FEATURE_LEVEL: u32 = 10;
 pub const FEATURE_LEVEL_FLOOR: u32 = 9;
 
 /// The release that introduced [`FEATURE_LEVEL_FLOOR`], which is the oldest that runs beside this one.
-pub const OLDEST_PEER_RELEASE: &str = "0.9.0";
+pub const OLDEST_RELEASE: &str = "0.9.0";
 
 /// Length of the stamp: the marker, the version, and the three-digit level.
 const BYTES: usize = MARK_BYTES + VERSION_BYTES + 3;

@@ -48,7 +48,7 @@ pub enum DataOrder {
     Remove(DataKey),
     /// Describe the directories.
     Survey {
-        /// Whether to store identities and generations, which only some feature levels check.
+        /// Whether to store identities and generations. Only a 0.9.0 leader below feature level 6 turns it off.
         marks: bool,
     },
     /// Mark a copy as outdated. Has no reply, and is sent only in response to a survey.

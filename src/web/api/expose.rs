@@ -193,8 +193,8 @@ pub(super) fn blocked_port(
             .find(|it| it.port == port)
             .map(|it| it.reason.as_str());
         let is_unreachable = is_private && agent.profile.link_port.is_none();
-let no_link = "its agent found no free port for links, which a private network needs; free one and restart it";
-Some((&agent.host, reason.or(is_unreachable.then_some(no_link))?))
+        let no_link = "its agent found no free port for links, which a private network needs; free one and restart it";
+        Some((&agent.host, reason.or(is_unreachable.then_some(no_link))?))
     });
     let (host, reason) = blocked.next()?;
     let others = blocked.count();

@@ -1,10 +1,11 @@
 //! Sends and receives messages with timeouts, and defines the errors that close a connection.
 
 use crate::host::HostError;
+use aurora_base::version::OLDEST_RELEASE;
 use aurora_net::frames::{ConnectionError, FrameReader, FrameWriter};
 use aurora_net::keys::KeyError;
 use aurora_net::rt;
-use aurora_protocol::agent::{OLDEST_RELEASE, ProtoError, SchedulerMessage};
+use aurora_protocol::agent::{ProtoError, SchedulerMessage};
 use std::time::Duration;
 use thiserror::Error;
 

@@ -8,7 +8,7 @@ use async_channel::Receiver;
 use aurora_base::backoff::Backoff;
 use aurora_base::clock;
 use aurora_base::rng::Rng;
-use aurora_base::version::{self, FEATURE_LEVEL_FLOOR, OLDEST_PEER_RELEASE};
+use aurora_base::version::{self, FEATURE_LEVEL_FLOOR, OLDEST_RELEASE};
 use aurora_net::Protocol;
 use aurora_net::frames::{self, Connection, ConnectionError};
 use aurora_net::keyring::Renewal;
@@ -213,7 +213,7 @@ async fn reject_outdated(inner: &Inner, connection: &mut Connection, hello: &Hel
     }
     let own = version::version();
     let text = format!(
-        "the scheduler at {} runs a release before {OLDEST_PEER_RELEASE} (feature level {}), which cannot run beside \
+        "the scheduler at {} runs a release before {OLDEST_RELEASE} (feature level {}), which cannot run beside \
          {own}, so they ignore each other. Upgrade it to {own}",
         hello.address, hello.feature_level
     );

@@ -3,6 +3,7 @@
 use super::Shared;
 use super::registry::{Link, Rejection, SendError, Term};
 use async_channel::Receiver;
+use aurora_base::version::OLDEST_RELEASE;
 use aurora_base::{clock, version};
 use aurora_model::{AgentId, Capability, TaskReport, TaskState};
 use aurora_net::frames::{Connection, ConnectionError, FrameReader, FrameWriter};
@@ -10,8 +11,8 @@ use aurora_net::listener::Incoming;
 use aurora_net::noise::HandshakeError;
 use aurora_net::rt::{self, Alarm, Backlog};
 use aurora_protocol::agent::{
-    AgentMessage, Hello, MESSAGE_BYTES_MAX, Membership, OLDEST_RELEASE, Order, ProtoError,
-    SchedulerMessage, UNKNOWN_TASK_SEQUENCE, protocol_1_rejection,
+    AgentMessage, Hello, MESSAGE_BYTES_MAX, Membership, Order, ProtoError, SchedulerMessage,
+    UNKNOWN_TASK_SEQUENCE, protocol_1_rejection,
 };
 use aurora_protocol::driver::DriverEvent;
 use futures_lite::{FutureExt, future};

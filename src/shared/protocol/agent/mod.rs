@@ -25,6 +25,7 @@ use crate::housekeeping::Housekeeping;
 use crate::routes::{BlockedPort, ContactReport, RouteTable};
 use crate::usage::UsageReport;
 use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
+use aurora_base::version::OLDEST_RELEASE;
 use aurora_base::{tagged_enum, tagged_struct};
 use aurora_model::settings::SettingValues;
 use aurora_model::{
@@ -40,9 +41,6 @@ const VERSION: u8 = 1;
 
 /// The first byte of the messages of protocol 1, whose agents are only rejected.
 const PROTOCOL_1: u8 = 0;
-
-/// The oldest release whose agents and schedulers work with this one.
-pub const OLDEST_RELEASE: &str = "0.9.0";
 
 /// Maximum size of a message, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
