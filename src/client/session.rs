@@ -431,12 +431,27 @@ impl<'w, 'a> Session<'w, 'a> {
         response.map_err(|error| load_error(&error))
     }
 
+    /// Loads a job for a command that submits it.
+    ///
+    /// # Errors
+    ///
+    /// See [`Session::load_job_to_compare`]. Also fails if only a default would isolate the deployed job.
+    pub(crate) fn load_job(
+        &mut self,
+        key: &ClusterJob,
+        source: &JobSource<'_>,
+    ) -> Outcome<LoadedJob> {
+        let job = self.load_job_to_compare(key, source)?;
+        super::plan::new_defaults::check_isolation(self, key, &job)?;
+        Ok(job)
+    }
+
     /// Loads a job and fills in its tier from the scheduler's tier configuration.
     ///
     /// # Errors
     ///
     /// See [`Session::read_job`]. Also fails with status 3 if the cluster is unknown or the tiers cannot be fetched.
-    pub(crate) fn load_job(
+    pub(crate) fn load_job_to_compare(
         &mut self,
         key: &ClusterJob,
         source: &JobSource<'_>,
@@ -444,7 +459,6 @@ impl<'w, 'a> Session<'w, 'a> {
         self.cluster(&key.cluster)?;
         let job = self.read_job(key, source)?;
         let job = self.with_tiers(&key.cluster, job)?;
-        super::plan::new_defaults::check_isolation(self, key, &job)?;
         self.hooks.set_job(&job, source.file, source.read_json);
         Ok(job)
     }

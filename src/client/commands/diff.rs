@@ -23,7 +23,7 @@ pub(crate) fn diff(session: &mut Session<'_, '_>, args: &Diff) -> Outcome {
     let source = JobSource::new(&args.config_file, &args.bind, args.read_json);
     let spec = args.spec.resolve_in(session, &source)?;
     let key = &spec.key;
-    let job = session.load_job(key, &source)?;
+    let job = session.load_job_to_compare(key, &source)?;
     let configuration = job.config;
     let count = u32::try_from(configuration.instance_count).unwrap_or(0);
     let local = populated(session, &key.cluster, configuration.clone(), None)?;

@@ -5,7 +5,7 @@ use super::settings;
 use super::step::Step;
 use crate::convert;
 use crate::defaults::DEFAULT_ENVIRONMENT;
-use crate::exit::{CommandError, Outcome};
+use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::JobFile;
 use crate::key::ClusterJob;
 use crate::session::Session;
@@ -98,6 +98,7 @@ impl Application {
         &self,
         session: &mut Session<'_, '_>,
         steps: &mut [Step],
+        prunes: bool,
     ) -> Outcome<Vec<Leftover>> {
         let mut leftovers = Vec::new();
         for scope in BTreeSet::from_iter(steps.iter().map(Step::scope)) {
@@ -107,8 +108,11 @@ impl Application {
                 environment: Some(environment),
                 name: Some(self.name.clone()),
             }));
-            let found: GetApplicationResult =
-                session.query(&cluster, &request)?.unwrap_or_default();
+            let found: GetApplicationResult = match session.query(&cluster, &request) {
+                // Apache Aurora's scheduler has no applications, which only `--prune` needs.
+                Err(error) if error.exit == Exit::Unknown && !prunes => continue,
+                result => result?.unwrap_or_default(),
+            };
             steps
                 .iter_mut()
                 .filter(|it| it.scope() == scope)

@@ -4,11 +4,9 @@ use crate::exit::{CommandError, Outcome};
 use crate::jobfile::LoadedJob;
 use crate::session::Session;
 use crate::task::wire_runtime;
+use aurora_base::version::OLDEST_RELEASE;
 use aurora_thrift::api::{DataStatus, GetTierConfigResult, ListHostsResult, MemberRole};
 use aurora_thrift::service::Request;
-
-/// The major and minor version of the oldest scheduler that this client works with.
-const OLDEST: [u32; 2] = [0, 9];
 
 /// Fails if the job has fields that Apache Aurora lacks, and its scheduler is too old. On Mesos, removes the defaults
 /// that cannot run there.
@@ -22,7 +20,13 @@ pub(crate) fn fit(
         wire_runtime(&job.config).is_some() || job.config.cron_timezone.is_some() || has_notify;
     match scheduler.uses_mesos {
         Some(true) => remove_defaults_for_mesos(job),
-        None if has_extensions => check_version(session, &job.key.cluster)?,
+        None if has_extensions => {
+            check_version(session, &job.key.cluster)?;
+            // Without `switch`, a 0.9.0 leader suspects an outdated client, and lets no update give up isolation.
+            if let Ok(settings) = &mut job.update {
+                settings.switch.get_or_insert(false);
+            }
+        }
         Some(false) | None => {}
     }
     Ok(())
@@ -58,10 +62,15 @@ fn check_version(session: &mut Session<'_, '_>, cluster: &str) -> Outcome<()> {
     let hosts = found.unwrap_or_default().hosts;
     let members = hosts.into_iter().filter_map(|it| it.member);
     let schedulers = members.filter(|it| it.is_reachable && it.role != Some(MemberRole::Witness));
-    let is_old = |version: String| {
-        let numbers = version.split('.').map_while(|it| it.parse::<u32>().ok());
-        numbers.lt(OLDEST)
+    let numbers = |version: &str| {
+        Vec::from_iter(
+            version
+                .split('.')
+                .map_while(|it| it.parse::<u32>().ok())
+                .take(2),
+        )
     };
+    let is_old = |version: String| numbers(&version) < numbers(OLDEST_RELEASE);
     if schedulers.filter_map(|it| it.version).any(is_old) {
         return Err(too_old(cluster));
     }

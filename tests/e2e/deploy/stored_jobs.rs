@@ -126,6 +126,8 @@ fn job_without_an_edition_moves_only_once_its_file_states_isolate() {
         let rejection = run(&world, &command, 4);
         assert_has(&rejection, &["/var/tmp", "isolate=False", "isolate=True"]);
     }
+    let diff = format!("job diff {} {}", key("web"), file.display());
+    assert_has(&run(&world, &diff, 0), &["isolate"]);
     let first = deploy_line(&world, "edition = 1", &fields);
     assert_has(&run(&world, &first, 3), &["Remove that line"]);
     let kept = deploy_line(&world, "", &format!("{fields}, isolate=False"));
@@ -206,6 +208,18 @@ fn file_with_edition_3_its_backups_and_the_edge_plan_no_change() {
     // The client is upgraded before the leader.
     assert_unchanged(&old.world);
     assert_unchanged(&old.upgrade());
+}
+
+#[test]
+fn leader_of_the_previous_release_lets_a_job_give_up_its_isolation() {
+    if !require_root() {
+        return;
+    }
+    let old = OldCluster::start("stored-unisolate", PREVIOUS);
+    for fields in ["", "isolate=False"] {
+        let fields = format!("command='exec sleep 600', {fields}");
+        run(&old.world, &deploy_line(&old.world, "", &fields), 0);
+    }
 }
 
 #[test]

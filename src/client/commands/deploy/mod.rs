@@ -228,7 +228,7 @@ fn plan_all(
     if !args.adopt {
         file.application.check_ownership(&steps)?;
     }
-    let leftovers = file.application.plan(session, &mut steps)?;
+    let leftovers = file.application.plan(session, &mut steps, args.prune)?;
     let mut removals = leftovers.iter().filter(|it| args.prune && it.is_prunable);
     if let Some(Leftover { key, .. }) = removals.find(|it| it.is_protected) {
         let message =
