@@ -388,9 +388,9 @@ fi
   host, upgrade all hosts, and start the daemons. Older logs, backups and data
   still open. A log below level 9 rises to 9 at once.
 - An upgraded installation is as closed as a new one. The upgrade deletes the
-  marker files in /etc/aurora, and the copies of their values that joins and
-  restores made. It prints what it has closed, and the command that opens each
-  again. Your own flags and settings stay.
+  marker files in /etc/aurora, and the open values that joins and restores have
+  copied. It prints what it has closed, and the command that opens each again.
+  Your settings and the flags that you wrote on that host stay.
 - The marker unrotated-task-logs becomes scheduler.d/00-upgrade.flags. To rotate
   task logs, delete that file.
 - A restore brings back no marker file, and no open value that an operator did
@@ -405,9 +405,10 @@ fi
   with only a task. Name an ignored path in files to upload it.
   clean_upload=False is rejected: remove it, and list the job file with ! in
   .auroraignore if the job needs it.
-- At level 10, a client before 0.10.0 cannot deploy a new or changed job with
-  command or image, except that of 0.9.0 with edition = 3. Upgrade the clients.
-  This client needs schedulers of 0.9.0 or later.
+- A client before 0.10.0 is rejected if it would take today's defaults from a
+  job, and at level 10 also if it would deploy a job with any of aurora's
+  defaults but without clean_workdir. Upgrade the clients. This client needs
+  schedulers of 0.9.0 or later.
 - On Mesos, a job with command or image gets only the defaults that Mesos can
   run. Upgrade the schedulers before the clients.
 - GET /backup never wraps a backup, so clients before 0.7.0 cannot save one.
