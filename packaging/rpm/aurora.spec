@@ -398,9 +398,11 @@ fi
 - A job with command or image gets the defaults of edition 3, with or without
   that line, and edition = 2 means the same. Deployed jobs change at their next
   deploy: read its plan, and the table in upgrade.md.
-- Such a job is rejected with edition = 1: delete that line. If it is deployed
-  without isolation, its plan is rejected until the file states isolate=True or
-  isolate=False.
+- Such a job is rejected with edition = 1: delete that line. Where a new default
+  could lose something, the plan of a deployed job is rejected until the file
+  states the field: isolate if the job is not isolated, gitignore if deployed
+  files would be left out, and clean_workdir if it has data and its command
+  creates a link.
 - Every upload leaves out the job file and what Git ignores, also that of a job
   with only a task. Name an ignored path in files to upload it.
   clean_upload=False is rejected: remove it, and list the job file with ! in

@@ -435,14 +435,14 @@ impl<'w, 'a> Session<'w, 'a> {
     ///
     /// # Errors
     ///
-    /// See [`Session::load_job_to_compare`]. Also fails if only a default would isolate the deployed job.
+    /// See [`Session::load_job_to_compare`]. Also fails if a default would take something from the deployed job.
     pub(crate) fn load_job(
         &mut self,
         key: &ClusterJob,
         source: &JobSource<'_>,
     ) -> Outcome<LoadedJob> {
         let job = self.load_job_to_compare(key, source)?;
-        super::plan::new_defaults::check_isolation(self, key, &job)?;
+        super::plan::new_defaults::check(self, key, &job)?;
         Ok(job)
     }
 

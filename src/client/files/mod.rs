@@ -263,6 +263,30 @@ pub(crate) fn newly_ignored(
     Some(removed.join(", "))
 }
 
+/// Like [`newly_ignored`], but only the files that no `.auroraignore` excludes.
+pub(crate) fn newly_ignored_by_git(
+    session: &mut Session<'_, '_>,
+    job: &LoadedJob,
+    deployed: &[String],
+) -> Option<String> {
+    let [_, _, (_, removed)] = changes(session, job, deployed).ok()?;
+    let removed = Vec::from_iter(removed.iter().map(PathBuf::from));
+    removed.first()?;
+    let mut names = Vec::new();
+    for tree in job
+        .archives
+        .iter()
+        .map(|it| &it.tree)
+        .filter(|it| it.uses_gitignore && it.source.is_dir())
+    {
+        let ignored = tree.packed_without_git(&removed).ok()?;
+        names.extend(ignored.iter().map(|it| tree.shown(it)));
+    }
+    names.first()?;
+    review::truncate_names(&mut names);
+    Some(names.join(", "))
+}
+
 /// Uploads the archives of a job that the scheduler does not have yet.
 pub(crate) fn upload(session: &mut Session<'_, '_>, job: &LoadedJob) -> Outcome<()> {
     if !session.archives.is_planned {

@@ -44,6 +44,8 @@ pub(crate) struct OmittedFields {
     pub isolate: bool,
     pub clean_workdir: bool,
     pub network_allow: bool,
+    /// Whether no `Files` has the field.
+    pub gitignore: bool,
 }
 
 #[derive(Clone, Debug)]

@@ -2,41 +2,81 @@
 
 use super::current::{current_job, current_settings, current_version};
 use super::step::Step;
+use super::uploads::digests;
 use crate::exit::{CommandError, Outcome};
+use crate::files;
 use crate::jobfile::{LoadedJob, has_image};
 use crate::key::ClusterJob;
 use crate::session::Session;
-use crate::task::{job_runtime, wire_runtime};
+use crate::task::job_runtime;
 use aurora_model::{RuntimeConfig, workdir};
 use aurora_thrift::api::JobConfiguration;
 use aurora_thrift::convert::task_config;
 
-/// Fails if only a default would isolate a job that has been running with the host's files.
-pub(crate) fn check_isolation(
+/// Fails if a default would take something from the deployed job that its program may need, and the file has not
+/// chosen. The program would start without it, so no check of the update could notice the loss.
+pub(crate) fn check(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
     job: &LoadedJob,
 ) -> Outcome<()> {
-    let is_isolated = wire_runtime(&job.config).is_some_and(|it| it.isolation.is_some());
-    if !is_isolated || !job.source.omitted.isolate {
+    let (new, omitted) = (job_runtime(&job.config), job.source.omitted);
+    let isolates = omitted.isolate && new.is_isolated();
+    let moves_home = omitted.clean_workdir && new.has_clean_workdir && links_to_data(job, &new);
+    let asks_git = omitted.gitignore && !job.archives.is_empty();
+    if !(isolates || moves_home || asks_git) {
         return Ok(());
     }
     let versions = super::current::versions(session, key)?.unwrap_or_default();
-    if !current_version(&versions).is_some_and(sees_host) {
+    let Some(current) = current_version(&versions) else {
         return Ok(());
+    };
+    let old = job_runtime(current);
+    let mut choices = Vec::new();
+    if isolates && sees_host(current) {
+        choices.push(
+            "It is not isolated. With isolation, it no longer sees its files in /var/tmp, its home or /srv, and what \
+             it writes to /var/tmp is deleted with each task. Add isolate=True, with paths=[...] for the directories \
+             that it needs, or isolate=False."
+                .to_owned(),
+        );
+    }
+    if moves_home && !old.has_clean_workdir {
+        choices.push(
+            "Its command creates a link, and HOME is no longer its working directory. If the program reaches its data \
+             through ~, create the link in ~. Then add clean_workdir=True. Or add clean_workdir=False."
+                .to_owned(),
+        );
+    }
+    if asks_git
+        && !old.has_clean_workdir
+        && let Some(names) = files::newly_ignored_by_git(session, job, &digests(Some(current)))
+    {
+        choices.push(format!(
+            "It has files that Git ignores: {names}. Name those that it needs, as in files=['.', 'dist'], and leave \
+             out the others with Files('.', gitignore=True)."
+        ));
     }
     // A removed job keeps only its versions.
-    if versions.application.is_none()
-        && !versions.is_stopped
-        && current_job(session, key)?.is_none()
-    {
+    let is_recorded = versions.application.is_some() || versions.is_stopped;
+    if choices.is_empty() || !is_recorded && current_job(session, key)?.is_none() {
         return Ok(());
     }
     Err(CommandError::failure(format!(
-        "{key} is deployed without isolation, and would now be isolated. It would no longer see its files in /var/tmp, \
-         its home or /srv, and what it writes to /var/tmp would be deleted with each task. Add isolate=False to the \
-         job to keep it as it is. Or add isolate=True, with paths=[...] for the directories that it needs."
+        "The defaults would change the deployed job {key} in a way that its file must choose:\n  - {}",
+        choices.join("\n  - ")
     )))
+}
+
+/// Whether the job has data, and one of its command lines runs `ln`.
+fn links_to_data(job: &LoadedJob, runtime: &RuntimeConfig) -> bool {
+    let processes = job.job["task"]["processes"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    let lines = processes.filter_map(|it| it["cmdline"].as_str());
+    let mut words = lines.flat_map(|it| it.split([' ', '\t', '\n', ';', '&', '|', '(', '/']));
+    !runtime.data.is_empty() && words.any(|it| it == "ln")
 }
 
 fn sees_host(job: &JobConfiguration) -> bool {

@@ -214,7 +214,7 @@ impl Step {
             self.job.config.clone(),
             deployment,
         )?;
-        super::new_defaults::check_isolation(session, &self.key, &self.job)?;
+        super::new_defaults::check(session, &self.key, &self.job)?;
         let step = Self {
             completed: runtime(&wanted),
             is_rerun: self.is_rerun,

@@ -80,7 +80,7 @@ pub(crate) fn list(session: &mut Session<'_, '_>, steps: &[Step]) -> Outcome<()>
     Ok(())
 }
 
-fn digests(job: Option<&JobConfiguration>) -> Vec<String> {
+pub(super) fn digests(job: Option<&JobConfiguration>) -> Vec<String> {
     let runtime = job.map(job_runtime).unwrap_or_default();
     runtime.bundles().map(|it| it.digest.clone()).collect()
 }

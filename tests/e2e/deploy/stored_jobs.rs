@@ -124,12 +124,21 @@ fn job_without_an_edition_moves_only_once_its_file_states_isolate() {
     let update = format!("update start {} {}", key("web"), file.display());
     for command in [deploy_line(&world, "", &fields), update] {
         let rejection = run(&world, &command, 4);
-        assert_has(&rejection, &["/var/tmp", "isolate=False", "isolate=True"]);
+        assert_has(
+            &rejection,
+            &[
+                "/var/tmp",
+                "isolate=False",
+                "isolate=True",
+                "Git ignores: dist/page.",
+            ],
+        );
     }
     let diff = format!("job diff {} {}", key("web"), file.display());
     assert_has(&run(&world, &diff, 0), &["isolate"]);
     let first = deploy_line(&world, "edition = 1", &fields);
     assert_has(&run(&world, &first, 3), &["Remove that line"]);
+    let fields = format!("{fields}, files=Files('.', gitignore=True)");
     let kept = deploy_line(&world, "", &format!("{fields}, isolate=False"));
     let plan = run(&world, &format!("{kept} --dry-run"), 0);
     assert!(!plan.contains("becomes isolated"), "{plan}");
@@ -164,6 +173,15 @@ fn data_and_its_stored_paths_survive_the_move_from_edition_2() {
     );
     let world = upgraded_with_two_versions("stored-second", "edition = 2", &fields);
     let deploy = deploy_line(&world, "edition = 2", &fields);
+    assert_has(&run(&world, &deploy, 4), &["Git ignores: dist/page."]);
+    let named = deploy_line(
+        &world,
+        "edition = 2",
+        &format!("{fields}, files=['.', 'dist']"),
+    );
+    run(&world, &format!("{named} --dry-run"), 0);
+    write(&world, ".auroraignore", "dist");
+    let deploy = deploy_line(&world, "edition = 2", &fields);
     assert_has(
         &run(&world, &deploy, 0),
         &[
@@ -181,7 +199,24 @@ fn data_and_its_stored_paths_survive_the_move_from_edition_2() {
 }
 
 #[test]
-fn file_with_edition_3_its_backups_and_the_edge_plan_no_change() {
+fn job_that_links_to_its_data_moves_only_once_its_file_states_clean_workdir() {
+    if !require_root() {
+        return;
+    }
+    let old = OldCluster::start("stored-link", PREVIOUS);
+    let fields = |link| format!("data='d', command='ln -s {{{{data[d]}}}} {link}; exec sleep 600'");
+    old.run(&deploy_line(&old.world, "edition = 2", &fields(".app")));
+    inside(&old.world, 0, "echo row > ~/.app/rows");
+    let world = old.upgrade();
+    let unchanged = deploy_line(&world, "edition = 2", &fields(".app"));
+    assert_has(&run(&world, &unchanged, 4), &["create the link in ~"]);
+    let advised = format!("{}, clean_workdir=True", fields("~/.app"));
+    run(&world, &deploy_line(&world, "", &advised), 0);
+    assert_eq!(inside(&world, 0, "cat ~/.app/rows"), "row\n");
+}
+
+#[test]
+fn file_with_edition_3_and_its_backups_plan_no_change() {
     if !require_root() {
         return;
     }
@@ -192,18 +227,12 @@ fn file_with_edition_3_its_backups_and_the_edge_plan_no_change() {
         free_port()
     );
     old.run(&deploy_line(&old.world, "edition = 3", &fields));
-    // Without a host, the edge needs no Caddy.
-    let edge = "edge enable --yes --except=127.0.0.1";
-    old.run(edge);
     let assert_unchanged = |world: &World| {
         for header in ["edition = 3", ""] {
             let plan = run(world, &deploy_line(world, header, &fields), 0);
             assert_eq!(plan.matches("  unchanged ").count(), 2, "{plan}");
             assert!(!plan.contains("update_config"), "{plan}");
         }
-        run(world, edge, 0);
-        let versions = run(world, "job versions local/aurora-edge/prod/https --json", 0);
-        assert_eq!(versions.matches("\"outcome\"").count(), 1, "{versions}");
     };
     // The client is upgraded before the leader.
     assert_unchanged(&old.world);

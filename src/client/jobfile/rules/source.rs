@@ -12,6 +12,8 @@ pub(super) fn omitted_fields(job: &Value) -> OmittedFields {
         isolate: job["isolate"].is_null(),
         clean_workdir: job["clean_workdir"].is_null(),
         network_allow: job["network_allow"].is_null(),
+        gitignore: job["files"]["gitignore"].is_null()
+            && items(&job["files"]).all(|it| it["gitignore"].is_null()),
     }
 }
 
