@@ -28,7 +28,7 @@ struct Stored {
     configured: BTreeMap<String, Option<String>>,
     /// The URLs of the members for clients.
     urls: BTreeMap<String, String>,
-    /// The leader's [`Membership::public_networks`].
+    /// The leader's [`Membership::public_networks`]. Absent if an old leader reported none, which must not admit all.
     #[serde(skip_serializing_if = "Option::is_none")]
     public_networks: Option<Vec<String>>,
 }
@@ -50,8 +50,8 @@ fn read(work_dir: &Path) -> io::Result<Stored> {
 
 /// Returns the public networks that the cluster admits, or `None` if no leader has reported them. Blocks.
 pub(crate) fn public_networks(work_dir: &Path) -> Option<PublicNetworks> {
-    let stored = read(work_dir).ok().filter(|it| !it.cluster.is_empty())?;
-    Some(PublicNetworks::from_list(stored.public_networks.as_deref()))
+    let list = read(work_dir).ok()?.public_networks?;
+    Some(PublicNetworks::from_list(Some(&list)))
 }
 
 /// Deletes the list of a stopped agent, so that it accepts the cluster of its configured schedulers.
@@ -138,9 +138,8 @@ impl KnownMembers {
             self.state.reached.clear();
         }
         self.state.cluster.clone_from(&membership.cluster);
-        self.state
-            .public_networks
-            .clone_from(&membership.public_networks);
+        let all = || vec!["0.0.0.0/0".to_owned(), "::/0".to_owned()];
+        self.state.public_networks = Some(membership.public_networks.clone().unwrap_or_else(all));
         self.state.members.clear();
         // Keep the known URLs, because a new leader does not know that of a member that is down.
         let urls = &mut self.state.urls;
@@ -234,6 +233,24 @@ mod tests {
         assert_eq!(addresses(&known), ["a:1", "new:1", "old:1"]);
         known.identify("new:1", &renamed);
         assert_eq!(addresses(&known), ["a:1", "new:1"]);
+    }
+
+    #[test]
+    fn internet_is_admitted_only_once_a_leader_has_said_so() {
+        let dir = aurora_testkit::temp_dir("members");
+        fs::write(
+            dir.path().join(FILE),
+            r#"{"cluster": "x", "members": ["a:1"]}"#,
+        )
+        .unwrap();
+        assert_eq!(read(dir.path()).unwrap().cluster, "x");
+        assert_eq!(public_networks(dir.path()), None);
+        let mut known = KnownMembers::open(Some(dir.path()), &strings(&["a:1"]));
+        known.replace("a:1", &membership("x", &["a:1"]));
+        let networks = public_networks(dir.path()).unwrap();
+        for address in ["8.8.8.8", "2001:4860::1"] {
+            assert!(networks.admits(address.parse().unwrap()), "{address}");
+        }
     }
 
     #[test]
