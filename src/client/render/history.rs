@@ -5,7 +5,7 @@ use crate::session::instance_of;
 use crate::task::STOPPING;
 use aurora_base::clock::Timestamp as Now;
 use aurora_base::format;
-use aurora_model::MISSED_COUNT_MAX;
+use aurora_model::{Exit, MISSED_COUNT_MAX};
 use aurora_thrift::api::{ScheduleStatus, ScheduledTask, TERMINAL_STATES, TaskEvent};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
@@ -137,7 +137,15 @@ fn exit_status(task: &ScheduledTask) -> Option<i32> {
     if task.status == Some(ScheduleStatus::Finished) {
         return Some(0);
     }
-    last(task)?.exit_status
+    let event = last(task)?;
+    if event.cause.is_some() {
+        return event.exit_status;
+    }
+    // Apache Aurora's scheduler sends only the message.
+    let exit = event.message.as_deref().and_then(aurora_model::v1::exit);
+    event
+        .exit_status
+        .or(exit.and_then(Exit::status).map(i32::from))
 }
 
 impl Run {
