@@ -59,8 +59,8 @@ const SAME: &[(&str, &str)] = &[
         "sigterm_to_executor_stops_the_task_gracefully",
     ),
     (
-        "an unknown user fails the task",
-        "disallowed_or_unknown_role_fails_with_the_reason",
+        "a task does not run without its user",
+        "disallowed_role_fails_and_unknown_role_is_rejected",
     ),
     // Planning.
     (

@@ -132,7 +132,7 @@ fn job_keys_are_completed_part_by_part() {
         ("nowhere/", ""),
         ("west/x", ""),
     ] {
-        let (status, out, err) = fixture.execute(&["--complete", word], "");
+        let (status, out, err) = fixture.execute(&["--complete", "job", "killall", word], "");
         assert_eq!(
             (status, out.as_str(), err.as_str()),
             (0, expected, ""),

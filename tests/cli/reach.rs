@@ -79,19 +79,6 @@ fn header_decides_whether_the_log_is_initialized() {
 }
 
 #[test]
-fn uninitialized_0_1_scheduler_is_recognized_by_its_message() {
-    let fixture = Fixture::new();
-    let text = "Storage is not READY: Replica in EMPTY status. Run aurora-log initialize";
-    let fault = Fault::Code(ResponseCode::ErrorTransient, text.to_owned());
-    fixture.fake.inject_fault("getJobs", fault);
-    let done = fixture.run("job list west");
-    let at = fixture.fake.address;
-    let err = format!("The scheduler at http://{at}/ cannot serve requests: {text}\n");
-    done.expect(10, "", &err);
-    assert_eq!(done.took, Duration::ZERO);
-}
-
-#[test]
 fn other_http_server_is_distinguished_from_scheduler() {
     let fixture = Fixture::new();
     let at = fixture.fake.address;

@@ -112,7 +112,7 @@ SCENARIOS = {
         upgrade_cluster.mixed_cluster_deploys,
         upgrade_cluster.raised_level_changes_no_job,
     ],
-    "upgrade-refusal": [
+    "refusal": [
         upgrade_refusal.forgotten_worker_prevents_the_upgrade,
         upgrade_refusal.skipped_configuration_prevents_the_upgrade,
         upgrade_refusal.upgrade_succeeds_once_both_are_corrected,
@@ -305,7 +305,7 @@ def missing_requirement(name):
             all(map(upgrade.packages, upgrade_web.RELEASES)) and shutil.which("pebble") and shutil.which("restic"),
             "no packages of 0.7.0 and 0.8.0 in $AURORA_RELEASES, no pebble, or no restic",
         ),
-        "upgrade-refusal": (
+        "refusal": (
             upgrade.packages("0.8.0") and upgrade.packages("0.9.0"),
             "no packages of 0.8.0 and 0.9.0 in $AURORA_RELEASES",
         ),

@@ -58,7 +58,7 @@ class Syntax(LoaderTest):
         text = self.text("env={'A': '{{mesos.role}}', 'K': Secret('db')}, files=[Files('a')]")
         text += "base = jobs[0](files=[Files('b')])\njobs = [base, base(env=dict(base.env().get(), B='2'))]"
         first, second = (one["job"] for one in self.jobs(text))
-        self.assertEqual([{"path": "b"}], first["files"])
+        self.assertEqual([{"gitignore": True, "path": "b"}], first["files"])
         self.assertEqual({"A": "r", "B": "2", "K": {"name": "db"}}, second["env"])
 
     def test_env_and_expose_request_ports(self) -> None:

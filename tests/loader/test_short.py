@@ -109,7 +109,8 @@ class ShortForm(LoaderTest):
 
     def test_wrong_types_in_json_are_errors(self) -> None:
         for name in ("task", "env", "update_config", "build", "expose", "ram"):
-            for value in ("x", [[1]]):
+            # A string is a valid build.
+            for value in [[[1]]] if name == "build" else ["x", [[1]]]:
                 job = {**KEY, "command": "a", "expose": 80, name: value}
                 self.assertIn("error", self.load(json.dumps(job), is_json=True), job)
 

@@ -5,7 +5,7 @@ use super::*;
 use std::fs;
 use std::process::Command;
 
-fn shell(directory: &Path, script: &str) {
+pub(super) fn shell(directory: &Path, script: &str) {
     let script = format!(
         "git() {{ command git -c user.name=a -c user.email=a@example.com \"$@\"; }}\n{script}"
     );
@@ -42,7 +42,7 @@ fn names(base: &Path, given: &str) -> String {
     names.join(" ")
 }
 
-fn has_git() -> bool {
+pub(super) fn has_git() -> bool {
     aurora_testkit::require_program("git").is_some()
 }
 

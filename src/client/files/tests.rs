@@ -354,18 +354,26 @@ fn scripts_that_would_not_run_are_reported() {
     );
 }
 
-/// Packs `given` with `gitignore=True`, after writing the ignore files.
+/// Packs `given` with `gitignore=True`, after writing the ignore files. A `.git` becomes a real repository.
 fn without_ignored(root: &Path, base: &str, given: &str, ignores: &[(&str, &str)]) -> Archive {
     for (name, text) in ignores {
         fs::write(root.join(name), text).unwrap();
     }
+    if root.join(".git").exists() {
+        fs::remove_dir_all(root.join(".git")).unwrap();
+        clean_tests::shell(root, "git init -q");
+    }
     let mut tree = Tree::new(&root.join(base), given).unwrap();
     tree.uses_gitignore = true;
+    let tree = tree.cleaned(Path::new("app.aurora")).unwrap();
     Archive::pack(&tree, Usage::measure(&tree).unwrap()).unwrap()
 }
 
 #[test]
 fn checkout_and_export_upload_the_same_with_gitignore() {
+    if !clean_tests::has_git() {
+        return;
+    }
     let tracked = [
         "app/main.py",
         "app/keep.log",
@@ -424,6 +432,9 @@ fn auroraignore_applies_on_top_of_gitignore() {
 
 #[test]
 fn gitignore_of_the_repository_applies_unless_it_ignores_the_upload() {
+    if !clean_tests::has_git() {
+        return;
+    }
     let root = directory(&[
         ".git/HEAD",
         "apps/web/a",

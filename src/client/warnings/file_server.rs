@@ -68,11 +68,16 @@ mod tests {
             ("php -S 0.0.0.0:$PORT index.php", false),
             ("gunicorn app:app", false),
         ] {
-            let with_port = json!({"command": command, "expose": [{"name": "http", "port": 80, "public": true}]});
-            let with_domain = json!({"command": command, "domain": "example.com"});
+            let port = json!({"name": "http", "port": 80, "public": true});
+            let with_port = json!({"command": command, "clean_workdir": false, "expose": port});
+            let with_domain =
+                json!({"command": command, "clean_workdir": false, "domain": "example.com"});
             assert_eq!(warns(NAME, &with_domain), is_exposed, "{command}");
             assert_eq!(warns(NAME, &with_port), is_exposed, "{command}");
-            assert!(!warns(NAME, &json!({"command": command, "expose": 80})));
+            assert!(!warns(
+                NAME,
+                &json!({"command": command, "clean_workdir": false, "expose": 80})
+            ));
         }
     }
 

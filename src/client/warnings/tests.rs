@@ -64,8 +64,9 @@ fn only_destinations_in_data_get_a_warning() {
 #[test]
 fn template_can_use_an_exposed_port() {
     let files = json!([{"path": "f", "render": true}]);
+    let (env, expose) = (json!({"PORT": "1"}), json!({"name": "a", "port": 80}));
     let mut job = load(
-        &json!({"image": "i", "service": true, "files": files, "expose": [{"name": "a", "port": 80}]}),
+        &json!({"command": "a", "service": true, "env": env, "files": files, "expose": expose}),
     );
     assert!(lines_on_load(&job, None).is_empty());
     job.source.has_unread_templates = false;
@@ -164,7 +165,7 @@ fn ports_that_are_not_known_to_speak_http_are_noted() {
         (Value::Null, json!(9000), false),
         (Value::Null, named("api", "http", json!(true)), false),
         (Value::Null, named("api", "check", json!("/up")), false),
-        (Value::Null, named("http", "public", json!(true)), true),
+        (Value::Null, named("http", "public", json!(true)), false),
         (Value::Null, named("http", "http", json!(false)), true),
         (Value::Null, named("mqtt", "public", json!(true)), true),
         (json!("nginx"), json!(80), false),

@@ -185,7 +185,7 @@ fn step_that_links_into_its_cache_fails() {
         assert_has(
             &deploy(&world, &build, &[], 4),
             &[
-                "'lib/x' is a symlink into $AURORA_BUILD_CACHE",
+                "'app/lib/x' is a symlink into $AURORA_BUILD_CACHE",
                 "Copy the files",
             ],
         );
@@ -324,7 +324,7 @@ fn agent_without_root_needs_only_user_namespaces() {
     write(&world, "check", crate::security::isolation::CHECK);
     deploy(
         &world,
-        "paths=[], data='own', build='sh check {{dir}}'",
+        "isolate=True, paths=[], data='own', build='sh check {{dir}}'",
         &[],
         0,
     );

@@ -281,7 +281,8 @@ fn every_kind_of_image_has_the_layout() {
     let world = containers::world("clean-image", &engine, &[], &[]);
     write(&world, "page", "uploaded");
     let source = format!(
-        "image = '{image}'
+        "edition = 3
+image = '{image}'
 base = Service(cluster='local', role='nobody', environment='devel', update_config=UpdateConfig(watch_secs=0),
   files=[Files('app', to='.'), Files('app/page', to='/etc/page')], data=Data('store', 'store'))
 task = Task(processes=[Process(name='main', cmdline='sleep 600')], resources=Resources(cpu=0.1, ram=64*MB, disk=64*MB))

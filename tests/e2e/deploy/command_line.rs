@@ -80,7 +80,7 @@ fn short_names_resolve_for_commands_and_hooks() {
         &run(&world, "job list locl/shop/prod", 3),
         &["unknown cluster"],
     );
-    assert_eq!(run(&world, "--complete rep", 0).trim(), "report");
+    assert_eq!(run(&world, "--complete cron start rep", 0).trim(), "report");
     run(&world, "secret set token < app.aurora", 0);
     for (line, expected) in [
         ("cron start r", "report"),

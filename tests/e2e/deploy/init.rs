@@ -841,12 +841,12 @@ fn plan_names_what_git_has_not_fetched() {
 }
 
 #[test]
-fn plan_names_committed_files_that_gitignore_leaves_out() {
+fn committed_files_are_uploaded_although_gitignore_matches_them() {
     if require_program("git").is_none() {
         return;
     }
     let world = scheduler("init-tracked");
-    let job = "jobs = [Job(name='a', files=Files('.', gitignore=True), cron_schedule='0 3 1 1 *', command='true')]";
+    let job = "jobs = [Job(name='a', files='.', cron_schedule='0 3 1 1 *', command='true')]";
     write(&world, "widget", &[("dist/widget.js", "a")]);
     let files = [
         ("site.aurora", job),
@@ -871,23 +871,11 @@ fn plan_names_committed_files_that_gitignore_leaves_out() {
             &format!("{before} \"$0\" deploy --dry-run --list-files"),
         )
     };
-    assert_has(
-        &plan(""),
-        &[
-            "matches them: lib/[id].js, widget/dist/widget.js. ",
-            r"!/lib/\[id\].js to",
-        ],
-    );
-    // Both remedies end the warning.
-    let output = plan(r"printf '%s\n' '!/lib/\[id\].js' /widget/dist > .auroraignore;");
-    assert!(
-        !output.contains("Git") && output.contains("lib/[id].js"),
-        "{output}"
-    );
-    assert_has(
-        &plan("echo broken > .git/index;"),
-        &["Git cannot read the checkout"],
-    );
+    let output = plan("");
+    assert_has(&output, &["lib/[id].js", "widget/dist/widget.js"]);
+    assert!(!output.contains("local.js"), "{output}");
+    let output = plan("echo /widget/dist > .auroraignore;");
+    assert!(!output.contains("widget.js"), "{output}");
 }
 
 #[test]

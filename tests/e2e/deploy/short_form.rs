@@ -92,8 +92,8 @@ server.listen()
 while True: server.accept()[0].close()";
     fs::write(world.path("server.py"), server).unwrap();
     let source = format!(
-        "jobs = [Service(name='web', files='server.py', command='python3 server.py {} && true', expose={},
-                         update_config=UpdateConfig(watch_secs=0))]",
+        "jobs = [Service(name='web', files='server.py', command='python3 server.py {} && true',
+                         expose=Expose('http', {}, http=False), isolate=False, update_config=UpdateConfig(watch_secs=0))]",
         world.path("out/state").display(),
         free_port()
     );

@@ -321,7 +321,8 @@ fn plans_point_out_domains_public_ports_data_and_isolation() {
         &deploy(&world, &open, "", 0),
         &[&format!("Attention: port {port} becomes public")],
     );
-    let closed = format!("site('web', {port}, domain='shop.example.com', data='uploads')");
+    let closed =
+        format!("site('web', {port}, domain='shop.example.com', data='uploads', isolate=True)");
     let forward = [
         "Attention: the job becomes isolated",
         "is no longer public",

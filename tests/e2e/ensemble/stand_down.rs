@@ -36,7 +36,7 @@ fn deploy_and_save(old: &World) {
     let (role, dir) = (role(), old.dir.display());
     let jobs = format!(
         "key = dict(cluster='local', role='{role}', environment='prod')\n\
-         jobs = [Service(name='web', command='echo $$ >>{dir}/pids; exec sleep 600', **key),\n\
+         jobs = [Service(name='web', command='echo $$ >>{dir}/pids; exec sleep 600', isolate=False, **key),\n\
          Job(name='nightly', command='true', cron_schedule='0 3 1 1 *', **key)]\n"
     );
     fs::write(old.path("jobs.aurora"), jobs).unwrap();

@@ -162,7 +162,7 @@ fn batch_job_and_run_fail_if_they_have_replaced_a_link() {
     let world = started("replaced-link");
     let job = |command: &str, status| {
         let source = format!(
-            "jobs = [Job(role='{}', name='migrate', data=Data('db', 'app.db'), command='{command}')]",
+            "jobs = [Job(role='{}', name='migrate', data=Data('db', 'app.db'), isolate=False, command='{command}')]",
             role()
         );
         run(

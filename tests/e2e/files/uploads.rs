@@ -123,7 +123,7 @@ fn terminated_tasks_keep_only_what_they_wrote() {
                   ln -s /etc app/link; chmod 700 app/out; cat app/same; exec sleep 600";
     let text = format!(
         "jobs = [Service(cluster='local', role='{}', name='web', files='app', command='{script}',
-                         update_config=UpdateConfig(watch_secs=1))]",
+                         isolate=False, clean_workdir=False, update_config=UpdateConfig(watch_secs=1))]",
         role()
     );
     fs::write(world.path("app.aurora"), text).unwrap();

@@ -107,7 +107,7 @@ fn changes_that_leave_tasks_or_the_log_behind_are_reported() {
     let (host, check) = (network.host("one", 1, "deb"), "aurora host config");
     host.initialize();
     host.ok(
-        "echo \"jobs = [Service(cluster='local', role='nobody', name='a', command='sleep 600')]\" > /run/a.aurora
+        "echo \"jobs = [Service(role='nobody', name='a', command='sleep 600', isolate=False)]\" > /run/a.aurora
          aurora deploy /run/a.aurora",
     );
     expect(&host, check, 0, "-work_dir=");

@@ -206,7 +206,11 @@ fn private_network_reaches_out_but_not_the_hosts_loopback() {
     let task = format!(
         "task=Task(processes=[{process}], resources=Resources(cpu=1, ram=64*MB, disk=64*MB))"
     );
-    create(&world, "batch", &format!("{image}, {task}"));
+    create(
+        &world,
+        "batch",
+        &format!("{image}, {task}, network_allow='host'"),
+    );
     wait_for_terminal_task(&world, "batch");
     assert_eq!(logs(&world, "batch"), format!("{HOST}\nHOSTNAME=batch-0\n"));
     wait("the helper to exit", || helpers().is_empty());

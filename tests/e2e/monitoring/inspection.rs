@@ -12,7 +12,7 @@ use std::os::unix::fs::PermissionsExt;
 fn deploy(world: &World, command: &str, instances: u32, flag: &str) -> String {
     let source = format!(
         "jobs = [Service(cluster='local', role='{}', environment='devel', name='shop', command={command:?},\n\
-         instances={instances}, update_config=UpdateConfig(watch_secs=0))]\n",
+         instances={instances}, clean_workdir=False, update_config=UpdateConfig(watch_secs=0))]\n",
         role()
     );
     let path = world.path("shop.aurora");

@@ -354,8 +354,9 @@ fn ports_of_builds_and_runs_are_closed() {
     let job = format!(
         "jobs = [Service(role='{}', name='web', command='exec python3 -m http.server -b :: 8000',
   build=Build('{hold} 8000 && mkdir out', output='out'), update_config=UpdateConfig(watch_secs=0),
-  expose=Expose('http', 8000, target=8000, public=True))]",
-        role()
+  expose=Expose('http', 8000, target=8000, public=True), paths={:?})]",
+        role(),
+        world.dir
     );
     fs::write(&file, job).unwrap();
     // Runs the client, and checks the ports while its command listens on them.

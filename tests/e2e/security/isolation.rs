@@ -221,7 +221,7 @@ fn required_isolation_rejects_new_jobs_and_reports_old_ones() {
         &deploy(&world, "paths='/srv'", 10),
         &["set allow_paths 'games:/srv,"],
     );
-    deploy(&world, "paths='{{dir}}'", 0);
+    deploy(&world, "isolate=True, paths='{{dir}}'", 0);
     wait("its end", || !is_reported());
     assert_has(&text(&world.client(&["revert", "web"])), &required);
 }

@@ -115,7 +115,7 @@ fn update_status(session: &mut Session<'_, '_>, step: &Step) -> Option<JobUpdate
     status_of(&update_details(session, &step.key.cluster, step.started_update.clone()?).ok()??)
 }
 
-/// Without the permission for `undoDeploy`, only an update that is still active is known to return to the right version.
+/// Without the permission for `undoDeploy`, only an active update is known to return to the right version.
 fn roll_back_update(
     session: &mut Session<'_, '_>,
     step: &Step,

@@ -141,7 +141,7 @@ mod tests {
             "old {{secret[a]}} {{&secret[a]}} {{&secret[b]}}"
         );
         assert!(runtime.secret_refs().map(|it| &it.name).eq(["b"]));
-        let build = runtime.build.unwrap();
+        let build = &runtime.build_steps[0];
         assert_eq!(
             (&*build.env["B"], &*build.outputs[0]),
             ("{{secret[b]}}", "o")
