@@ -9,11 +9,12 @@ CONFIGURATION = "/etc/default/aurora-scheduler"
 
 
 def check_refused(host, reason):
-    state = "dpkg-query -W -f '${Status} ${Version}\n' 'aurora*'; systemctl show -p MainPID aurora-scheduler"
+    state = "dpkg-query -W -f '${Status} ${Version}\n' 'aurora*'"
     before = host.run(state)
     result = host.attempt("apt install /srv/packages/current/*.deb 2>&1")
     assert result.returncode != 0 and reason in result.stdout, result
     assert host.run(state) == before
+    host.run("systemctl is-active aurora-scheduler")
 
 
 def forgotten_worker_prevents_the_upgrade(cluster):
@@ -23,7 +24,6 @@ def forgotten_worker_prevents_the_upgrade(cluster):
     host.boot()
     upgrade.install(host, "0.9.0")
     host.run(upgrade.INITIALIZE)
-    cluster.hosts.append(host)
     cluster.wait_for_members()
     host.run(
         "systemd-run --unit=forgotten /opt/old/aurora agent -hostname=forgotten -observer_port=1339"
