@@ -1,5 +1,6 @@
 """The packages refuse an upgrade from 0.9.0 that would run tasks twice, or leave the scheduler down."""
 
+import json
 import shutil
 
 import upgrade
@@ -17,6 +18,12 @@ def check_refused(host, reason):
     host.run("systemctl is-active aurora-scheduler")
 
 
+def old_agent(host):
+    agents = [it["agent"] for it in json.loads(host.run("aurora host list --json")) if it["host"] == "forgotten"]
+    assert agents
+    return agents[0]
+
+
 def forgotten_worker_prevents_the_upgrade(cluster):
     host = cluster.network.add_host("one")
     upgrade.add_packages(host, "0.9.0")
@@ -29,9 +36,10 @@ def forgotten_worker_prevents_the_upgrade(cluster):
         "systemd-run --unit=forgotten /opt/old/aurora agent -hostname=forgotten -observer_port=1339"
         " -scheduler=localhost:8083 -work_dir=/var/lib/forgotten -agent_key_file=/var/lib/aurora/scheduler/agent.key"
     )
-    wait_for("the old agent", lambda: "0.8.0" in host.run("aurora host list"))
+    wait_for("the old agent", lambda: old_agent(host)["connected"])
     check_refused(host, "another host of the cluster")
     host.run("systemctl stop forgotten")
+    wait_for("its absence", lambda: not old_agent(host)["connected"])
 
 
 def skipped_configuration_prevents_the_upgrade(cluster):
