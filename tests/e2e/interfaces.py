@@ -61,8 +61,8 @@ jobs = [Service(
             resources=Resources(cpu=0.1, ram=16*MB, disk=16*MB)))]
 """
 # Releases before 0.7.0 cannot load this file. No host has room for the job, so it needs neither isolation nor Caddy.
-SITE_JOBS = f"""jobs = [Service(cluster='local', role='{ROLE}', environment='devel', name='site', command='true', cpu=1000,
-                expose=EXPOSED_PORT, domain='site.example.com')]
+SITE_JOBS = f"""jobs = [Service(cluster='local', role='{ROLE}', environment='devel', name='site', command='true',
+                cpu=1000, expose=EXPOSED_PORT, domain='site.example.com')]
 """
 
 # Each line is run with --json, if the release has the command. @NAME is the key of a job. Some fail on

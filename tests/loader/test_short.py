@@ -37,7 +37,8 @@ class ShortForm(LoaderTest):
         one, two = (self.job("edition = 3\n" + source("expose=80, " + it))["job"] for it in ("command='a'", task))
         del two["task"]["processes"][1]
         self.assertEqual(one, two)
-        self.assertFalse({"env", "setuid", "rerun", "isolate", "clean_workdir"} & set(self.short("expose=80, cpu=1, " + task)["job"]))
+        apache = self.short("expose=80, cpu=1, " + task)["job"]
+        self.assertFalse({"env", "setuid", "rerun", "isolate", "clean_workdir"} & set(apache))
 
     def test_single_values_stand_for_lists(self) -> None:
         self.assert_same(
