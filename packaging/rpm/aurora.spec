@@ -401,8 +401,8 @@ fi
 - Such a job is rejected with edition = 1: delete that line. Where a new default
   could lose something, the plan of a deployed job is rejected until the file
   states the field: isolate if the job is not isolated, gitignore if deployed
-  files would be left out, and clean_workdir if it has data and its command
-  creates a link.
+  files would be left out, and clean_workdir if it has Data without a path. If
+  it links to that data, give the Data the link's path instead.
 - Every upload leaves out the job file and what Git ignores, also that of a job
   with only a task. Name an ignored path in files to upload it.
   clean_upload=False is rejected: remove it, and list the job file with ! in

@@ -9,7 +9,7 @@ use crate::jobfile::{LoadedJob, has_image};
 use crate::key::ClusterJob;
 use crate::session::Session;
 use crate::task::job_runtime;
-use aurora_model::{RuntimeConfig, workdir};
+use aurora_model::{DataDirectory, RuntimeConfig, workdir};
 use aurora_thrift::api::JobConfiguration;
 use aurora_thrift::convert::task_config;
 
@@ -22,9 +22,11 @@ pub(crate) fn check(
 ) -> Outcome<()> {
     let (new, omitted) = (job_runtime(&job.config), job.source.omitted);
     let isolates = omitted.isolate && new.is_isolated();
-    let moves_home = omitted.clean_workdir && new.has_clean_workdir && links_to_data(job, &new);
+    // Data with a path is in both places. Nothing shows how the program reaches any other.
+    let pathless = new.data.iter().find(|it| it.given_path().is_none());
+    let pathless = pathless.filter(|_| omitted.clean_workdir && moves_home(&new));
     let asks_git = omitted.gitignore && !job.archives.is_empty();
-    if !(isolates || moves_home || asks_git) {
+    if !(isolates || pathless.is_some() || asks_git) {
         return Ok(());
     }
     let versions = super::current::versions(session, key)?.unwrap_or_default();
@@ -41,15 +43,19 @@ pub(crate) fn check(
                 .to_owned(),
         );
     }
-    if moves_home && !old.has_clean_workdir {
-        choices.push(
-            "Its command creates a link, and HOME is no longer its working directory. If the program reaches its data \
-             through ~, create the link in ~. Then add clean_workdir=True. Or add clean_workdir=False."
-                .to_owned(),
-        );
+    if let Some(DataDirectory { name, .. }) = pathless
+        && !old.has_clean_workdir
+        && !old.data.is_empty()
+    {
+        choices.push(format!(
+            "HOME is no longer its working directory, so a link to data '{name}' in one is missing in the other. If \
+             the job creates such a link, let Data('{name}', 'PATH') create it instead. Otherwise add \
+             clean_workdir=True. Or keep the old layout with clean_workdir=False."
+        ));
     }
     if asks_git
         && !old.has_clean_workdir
+        && digests(Some(current)) != digests(Some(&job.config))
         && let Some(names) = files::newly_ignored_by_git(session, job, &digests(Some(current)))
     {
         choices.push(format!(
@@ -68,15 +74,9 @@ pub(crate) fn check(
     )))
 }
 
-/// Whether the job has data, and one of its command lines runs `ln`.
-fn links_to_data(job: &LoadedJob, runtime: &RuntimeConfig) -> bool {
-    let processes = job.job["task"]["processes"]
-        .as_array()
-        .into_iter()
-        .flatten();
-    let lines = processes.filter_map(|it| it["cmdline"].as_str());
-    let mut words = lines.flat_map(|it| it.split([' ', '\t', '\n', ';', '&', '|', '(', '/']));
-    !runtime.data.is_empty() && words.any(|it| it == "ln")
+/// The command of an image keeps the image's HOME, unless it has a build.
+fn moves_home(runtime: &RuntimeConfig) -> bool {
+    runtime.has_clean_workdir && (runtime.image_process.is_none() || runtime.has_build_steps())
 }
 
 fn sees_host(job: &JobConfiguration) -> bool {
@@ -142,8 +142,7 @@ fn port_notes(old: &RuntimeConfig, new: &RuntimeConfig) -> Vec<String> {
 
 fn layout_notes(old: &RuntimeConfig, new: &RuntimeConfig, has_image: bool) -> Vec<String> {
     let mut notes = Vec::new();
-    // The command of an image keeps the image's HOME, unless it has a build.
-    if new.image_process.is_some() && !new.has_build_steps() {
+    if !moves_home(new) {
         notes.push(
             "the logs leave the sandbox directory; clean_workdir=False keeps them there".to_owned(),
         );

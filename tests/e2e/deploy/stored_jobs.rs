@@ -199,19 +199,24 @@ fn data_and_its_stored_paths_survive_the_move_from_edition_2() {
 }
 
 #[test]
-fn job_that_links_to_its_data_moves_only_once_its_file_states_clean_workdir() {
+fn job_that_may_link_to_its_data_moves_only_once_its_file_chooses() {
     if !require_root() {
         return;
     }
     let old = OldCluster::start("stored-link", PREVIOUS);
-    let fields = |link| format!("data='d', command='ln -s {{{{data[d]}}}} {link}; exec sleep 600'");
-    old.run(&deploy_line(&old.world, "edition = 2", &fields(".app")));
+    write(&old.world, "start", "ln -s $1 .app; exec sleep 600");
+    let linking = "data='d', command='exec sh start {{data[d]}}'";
+    old.run(&deploy_line(&old.world, "edition = 2", linking));
     inside(&old.world, 0, "echo row > ~/.app/rows");
     let world = old.upgrade();
-    let unchanged = deploy_line(&world, "edition = 2", &fields(".app"));
-    assert_has(&run(&world, &unchanged, 4), &["create the link in ~"]);
-    let advised = format!("{}, clean_workdir=True", fields("~/.app"));
-    run(&world, &deploy_line(&world, "", &advised), 0);
+    let unchanged = deploy_line(&world, "edition = 2", linking);
+    assert_has(&run(&world, &unchanged, 4), &["Data('d', 'PATH')"]);
+    for choice in ["clean_workdir=True", "clean_workdir=False"] {
+        let chosen = deploy_line(&world, "edition = 2", &format!("{linking}, {choice}"));
+        run(&world, &format!("{chosen} --dry-run"), 0);
+    }
+    let advised = "data=Data('d', '.app'), command='exec sleep 600'";
+    run(&world, &deploy_line(&world, "", advised), 0);
     assert_eq!(inside(&world, 0, "cat ~/.app/rows"), "row\n");
 }
 
