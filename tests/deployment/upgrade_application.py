@@ -132,7 +132,8 @@ def deploy_moves_the_jobs_once_the_file_states_their_isolation(cluster):
     _, build, count = served(cluster)
     result = cluster.hosts[0].attempt("cd app; echo second > page; aurora deploy --yes", "shop")
     assert result.returncode != 0 and "isolate" in result.stderr, result
-    app(cluster, """sed -Ei "s/name='(notes|count)',/& isolate=True,/" notes.aurora; aurora deploy --yes""")
+    choices = "isolate=True, clean_workdir=True"
+    app(cluster, f"""sed -Ei "s/name='(notes|count)',/& {choices},/" notes.aurora; aurora deploy --yes""")
     cluster.starts += 1
     page, new_build, new_count = served(cluster)
     assert (page, new_count) == ("second", count) and new_build != build

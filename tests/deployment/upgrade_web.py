@@ -160,8 +160,7 @@ def old_data_backup_is_restored_and_the_old_build_reused(cluster):
 
 
 def deploy_moves_the_site_with_its_data(cluster):
-    # Its command creates a link.
-    app(cluster, "sed -i 's/expose=8000/clean_workdir=True, &/' journal.aurora; echo second > site/page; aurora deploy")
+    app(cluster, "sed -i 's/data=Data/clean_workdir=True, &/' journal.aurora; echo second > site/page; aurora deploy")
     edited = wait_for("the edit", lambda: (it := served(cluster))["page"] == "second" and it)
     assert {it for it in edited if edited[it] != cluster.served[it]} - {"libraries"} == {"page", "assets"}, edited
 
