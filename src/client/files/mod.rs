@@ -263,28 +263,42 @@ pub(crate) fn newly_ignored(
     Some(removed.join(", "))
 }
 
-/// Like [`newly_ignored`], but only the files that no `.auroraignore` excludes.
+/// Like [`newly_ignored`], but only the files that the default of `gitignore` excludes.
 pub(crate) fn newly_ignored_by_git(
     session: &mut Session<'_, '_>,
     job: &LoadedJob,
     deployed: &[String],
-) -> Option<String> {
-    let [_, _, (_, removed)] = changes(session, job, deployed).ok()?;
-    let removed = Vec::from_iter(removed.iter().map(PathBuf::from));
-    removed.first()?;
-    let mut names = Vec::new();
-    for tree in job
+) -> Outcome<Option<String>> {
+    let stated = &job.source.omitted.gitignore_except;
+    let uploads = job.job["files"].as_array().into_iter().flatten();
+    let uploads = uploads.filter_map(|it| it["path"].as_str());
+    let is_stated = Vec::from_iter(uploads.map(|path| stated.iter().any(|it| it == path)));
+    // The inputs of a build follow the uploads, and take the field from them.
+    let inputs = std::iter::repeat(!is_stated.is_empty() && !is_stated.contains(&false));
+    let trees = job
         .archives
         .iter()
         .map(|it| &it.tree)
-        .filter(|it| it.uses_gitignore && it.source.is_dir())
-    {
-        let ignored = tree.packed_without_git(&removed).ok()?;
+        .zip(is_stated.into_iter().chain(inputs));
+    let trees = Vec::from_iter(
+        trees.filter(|(it, is_stated)| !is_stated && it.uses_gitignore && it.source.is_dir()),
+    );
+    if trees.is_empty() {
+        return Ok(None);
+    }
+    let [_, _, (_, removed)] = changes(session, job, deployed)?;
+    let (removed, mut names) = (
+        Vec::from_iter(removed.iter().map(PathBuf::from)),
+        Vec::new(),
+    );
+    for (tree, _) in trees {
+        let ignored = tree
+            .packed_without_git(&removed)
+            .map_err(CommandError::failure)?;
         names.extend(ignored.iter().map(|it| tree.shown(it)));
     }
-    names.first()?;
     review::truncate_names(&mut names);
-    Some(names.join(", "))
+    Ok((!names.is_empty()).then(|| names.join(", ")))
 }
 
 /// Uploads the archives of a job that the scheduler does not have yet.

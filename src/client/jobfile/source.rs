@@ -39,13 +39,13 @@ pub(crate) struct Source {
 }
 
 /// Which fields the file leaves to their defaults, among those that depend on the cluster or the deployed job.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct OmittedFields {
     pub isolate: bool,
     pub clean_workdir: bool,
     pub network_allow: bool,
-    /// Whether no `Files` has the field.
-    pub gitignore: bool,
+    /// The paths of the `Files` that have the field `gitignore`. All others omit it.
+    pub gitignore_except: Vec<String>,
 }
 
 #[derive(Clone, Debug)]

@@ -20,13 +20,15 @@ pub(crate) fn check(
     key: &ClusterJob,
     job: &LoadedJob,
 ) -> Outcome<()> {
-    let (new, omitted) = (job_runtime(&job.config), job.source.omitted);
+    let (new, omitted) = (job_runtime(&job.config), &job.source.omitted);
     let isolates = omitted.isolate && new.is_isolated();
     // Data with a path is in both places. Nothing shows how the program reaches any other.
-    let pathless = new.data.iter().find(|it| it.given_path().is_none());
-    let pathless = pathless.filter(|_| omitted.clean_workdir && moves_home(&new));
-    let asks_git = omitted.gitignore && !job.archives.is_empty();
-    if !(isolates || pathless.is_some() || asks_git) {
+    let moved = new
+        .data
+        .iter()
+        .filter(|_| omitted.clean_workdir && moves_home(&new));
+    let mut pathless = moved.filter(|it| it.given_path().is_none()).peekable();
+    if !isolates && pathless.peek().is_none() && job.archives.is_empty() {
         return Ok(());
     }
     let versions = super::current::versions(session, key)?.unwrap_or_default();
@@ -43,9 +45,9 @@ pub(crate) fn check(
                 .to_owned(),
         );
     }
-    if let Some(DataDirectory { name, .. }) = pathless
-        && !old.has_clean_workdir
-        && !old.data.is_empty()
+    if !old.has_clean_workdir
+        && let Some(DataDirectory { name, .. }) =
+            pathless.find(|new| old.data.iter().any(|it| it.name == new.name))
     {
         choices.push(format!(
             "HOME is no longer its working directory, so a link to data '{name}' in one is missing in the other. If \
@@ -53,15 +55,23 @@ pub(crate) fn check(
              clean_workdir=True. Or keep the old layout with clean_workdir=False."
         ));
     }
-    if asks_git
-        && !old.has_clean_workdir
-        && digests(Some(current)) != digests(Some(&job.config))
-        && let Some(names) = files::newly_ignored_by_git(session, job, &digests(Some(current)))
-    {
-        choices.push(format!(
-            "It has files that Git ignores: {names}. Name those that it needs, as in files=['.', 'dist'], and leave \
-             out the others with Files('.', gitignore=True)."
-        ));
+    // A clean working directory shows that Git's rules were applied, unless the file has asked for it.
+    let (deployed, is_clean) = (
+        digests(Some(current)),
+        old.has_clean_workdir && omitted.clean_workdir,
+    );
+    if !is_clean && deployed != digests(Some(&job.config)) {
+        let found = match files::newly_ignored_by_git(session, job, &deployed) {
+            Ok(names) => names.map(|it| format!("It has files that Git ignores: {it}")),
+            Err(error) => error
+                .message
+                .lines()
+                .next()
+                .map(|it| format!("It may have files that Git ignores. {it}")),
+        };
+        let remedy = "Name those that it needs, as in files=['.', 'dist'], and leave out the others with \
+                      Files('.', gitignore=True).";
+        choices.extend(found.map(|it| format!("{it}. {remedy}")));
     }
     // A removed job keeps only its versions.
     let is_recorded = versions.application.is_some() || versions.is_stopped;

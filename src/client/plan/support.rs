@@ -41,7 +41,7 @@ fn remove_defaults_for_mesos(job: &mut LoadedJob) {
     ) else {
         return;
     };
-    let omitted = job.source.omitted;
+    let omitted = &job.source.omitted;
     if omitted.isolate && !job.source.has_paths {
         runtime.isolation = None;
         fields.shift_remove("isolate");

@@ -221,6 +221,35 @@ fn job_that_may_link_to_its_data_moves_only_once_its_file_chooses() {
 }
 
 #[test]
+fn each_upload_that_would_lose_ignored_files_must_choose() {
+    let old = OldCluster::without_agent("stored-ignored", PREVIOUS, &[]);
+    for (name, content) in [
+        (".gitignore", ".env"),
+        (".env", "A=1"),
+        ("static/page", "1"),
+    ] {
+        write(&old.world, name, content);
+    }
+    let deploy = |world: &World, top: &str| {
+        let source = format!(
+            "edition = 2
+jobs = [Job(name='a', role='{}', command='true', cron_schedule='0 3 29 2 *', clean_workdir=True,
+            files=[{top}, Files('static', to='public', gitignore=True)])]",
+            role()
+        );
+        write(world, "app.aurora", &source);
+        format!("deploy --yes {}", world.path("app/app.aurora").display())
+    };
+    old.run(&deploy(&old.world, "'.'"));
+    let world = old.upgrade();
+    assert_has(
+        &run(&world, &deploy(&world, "'.'"), 4),
+        &["Git ignores: .env."],
+    );
+    run(&world, &deploy(&world, "Files('.', gitignore=True)"), 0);
+}
+
+#[test]
 fn file_with_edition_3_and_its_backups_plan_no_change() {
     if !require_root() {
         return;

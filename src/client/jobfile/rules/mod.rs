@@ -364,7 +364,7 @@ impl JobFile {
         warnings.extend(renderer.warnings.iter().map(|it| job.describe(it)));
         let key = self.key_of(job);
         let mut source = source::read(&whole, job.kind);
-        source.omitted = job.omitted;
+        source.omitted.clone_from(&job.omitted);
         source.notify_location = job.field_location(".notify");
         short::expand(&mut whole).map_err(invalid)?;
         runtime::normalize_stop_signals(&mut whole).map_err(invalid)?;

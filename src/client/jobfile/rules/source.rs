@@ -8,12 +8,13 @@ use serde_json::Value;
 
 /// Reads a job before it gets its defaults.
 pub(super) fn omitted_fields(job: &Value) -> OmittedFields {
+    let uploads = items(&job["files"]).chain([&job["files"]]);
+    let stated = uploads.filter(|it| !it["gitignore"].is_null());
     OmittedFields {
         isolate: job["isolate"].is_null(),
         clean_workdir: job["clean_workdir"].is_null(),
         network_allow: job["network_allow"].is_null(),
-        gitignore: job["files"]["gitignore"].is_null()
-            && items(&job["files"]).all(|it| it["gitignore"].is_null()),
+        gitignore_except: stated.filter_map(|it| text(&it["path"])).collect(),
     }
 }
 
