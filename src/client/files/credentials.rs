@@ -1,6 +1,6 @@
 //! Recognizes credentials that their owner keeps out of version control.
 
-use super::selection::{is_in_gitignore, repository_of};
+use super::selection::is_in_gitignore;
 use aurora_base::terminal::escape_line;
 use regex_lite::Regex;
 use std::collections::BTreeSet;
@@ -72,23 +72,10 @@ fn is_ignored(path: &Path) -> Option<bool> {
 
 /// Returns the printable paths that a Git command prints with `-z`, or none if it fails.
 pub(crate) fn git_paths(directory: &Path, arguments: &[&str]) -> BTreeSet<String> {
-    try_git_paths(directory, arguments).unwrap_or_default()
-}
-
-/// Returns the files in a directory that Git tracks, including files in submodules. Fails with Git's error.
-pub(super) fn tracked_files(directory: &Path) -> Result<BTreeSet<String>, String> {
-    let real = directory.canonicalize().unwrap_or_default();
-    if repository_of(&real).is_none() {
-        return Ok(BTreeSet::new());
-    }
-    try_git_paths(directory, &["ls-files", "-z", "--recurse-submodules"])
-}
-
-fn try_git_paths(directory: &Path, arguments: &[&str]) -> Result<BTreeSet<String>, String> {
-    let output = git_output(directory, arguments)?;
+    let output = git_output(directory, arguments).unwrap_or_default();
     let paths = output.split(|it| *it == 0).flat_map(str::from_utf8);
     let paths = paths.filter(|it| !it.is_empty() && !it.contains(char::is_control));
-    Ok(paths.map(str::to_owned).collect())
+    paths.map(str::to_owned).collect()
 }
 
 /// Runs Git. The error is the first line of Git's stderr.

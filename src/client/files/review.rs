@@ -10,7 +10,7 @@ use aurora_model::DataLink;
 use aurora_protocol::inspection::is_sqlite;
 use aurora_thrift::api::Resource;
 use aurora_thrift::convert::runtime_config;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
@@ -89,8 +89,6 @@ enum Node {
 pub(super) struct Contents {
     nodes: Vec<(PathBuf, Node)>,
     hazards: BTreeMap<Hazard, Vec<String>>,
-    /// The warning about files that Git tracks, but that `.gitignore` keeps out of the archive.
-    omission: Option<String>,
 }
 
 impl Contents {
@@ -131,35 +129,7 @@ impl Contents {
             contents.nodes.push((path, node));
             Ok(())
         })?;
-        if tree.uses_gitignore && tree.source.is_dir() {
-            contents.omission = contents.omitted_tracked_files(tree);
-        }
         Ok(archive.contents.get_or_init(|| contents))
-    }
-
-    /// Describes the files that Git tracks, and that only a `.gitignore` keeps out of the archive.
-    fn omitted_tracked_files(&self, tree: &Tree) -> Option<String> {
-        let packed = BTreeSet::from_iter(self.nodes.iter().map(|it| &it.0));
-        let omitted = credentials::tracked_files(&tree.source).and_then(|tracked| {
-            let targets = tracked.iter().map(|it| tree.target.join(it));
-            tree.packed_without_git(&Vec::from_iter(targets.filter(|it| !packed.contains(it))))
-        });
-        let mut names = match omitted {
-            Ok(sources) => Vec::from_iter(sources.iter().map(|it| tree.shown(it))),
-            Err(cause) => {
-                return Some(format!(
-                    "Git cannot read the checkout ({cause}), so it is unknown whether .gitignore keeps committed \
-                     files out of the upload. Make \"git ls-files\" work there."
-                ));
-            }
-        };
-        let pattern = literal_pattern(names.first()?);
-        truncate_names(&mut names);
-        Some(format!(
-            "not uploading files that Git tracks, because .gitignore matches them: {}. To upload one, add a line \
-             such as !/{pattern} to .auroraignore. If the job does not need it, add that line without the !.",
-            names.join(", ")
-        ))
     }
 
     fn examine(&mut self, tree: &Tree, path: &Path, head: &str, is_executable: bool) {
@@ -277,7 +247,6 @@ impl<'a> Layout<'a> {
                     names.join(", ")
                 ));
             }
-            warnings.extend(contents.omission.clone());
         }
         warnings
     }
@@ -356,18 +325,6 @@ impl<'a> Layout<'a> {
             format::bytes(limit)
         ))
     }
-}
-
-/// Returns the pattern of an ignore file that matches only `path`.
-fn literal_pattern(path: &str) -> String {
-    let mut pattern = String::new();
-    for character in path.chars() {
-        if "*?[\\]".contains(character) {
-            pattern.push('\\');
-        }
-        pattern.push(character);
-    }
-    pattern
 }
 
 pub(super) fn truncate_names(names: &mut Vec<String>) {

@@ -152,7 +152,7 @@ pub(super) fn is_in_gitignore(base: &Path, source: &Path) -> bool {
 }
 
 /// Returns the root of the Git checkout that contains `path`, which must have no symlinks.
-pub(super) fn repository_of(path: &Path) -> Option<&Path> {
+fn repository_of(path: &Path) -> Option<&Path> {
     path.ancestors().find(|it| it.join(".git").exists())
 }
 
