@@ -67,6 +67,8 @@ pub struct CommandError {
     pub rejection: Option<String>,
     /// Whether the user lacks a login or a permission. As in upstream, the status is not always [`Exit::Auth`] then.
     pub is_denied: bool,
+    /// Whether the scheduler has no such method, as with Apache Aurora's.
+    pub lacks_method: bool,
 }
 
 impl CommandError {
@@ -77,6 +79,7 @@ impl CommandError {
             message: message.into(),
             rejection: None,
             is_denied: exit == Exit::Auth,
+            lacks_method: false,
         }
     }
 

@@ -5,7 +5,7 @@ use super::settings;
 use super::step::Step;
 use crate::convert;
 use crate::defaults::DEFAULT_ENVIRONMENT;
-use crate::exit::{CommandError, Exit, Outcome};
+use crate::exit::{CommandError, Outcome};
 use crate::jobfile::JobFile;
 use crate::key::ClusterJob;
 use crate::session::Session;
@@ -110,7 +110,7 @@ impl Application {
             }));
             let found: GetApplicationResult = match session.query(&cluster, &request) {
                 // Apache Aurora's scheduler has no applications, which only `--prune` needs.
-                Err(error) if error.exit == Exit::Unknown && !prunes => continue,
+                Err(error) if error.lacks_method && !prunes => continue,
                 result => result?.unwrap_or_default(),
             };
             steps

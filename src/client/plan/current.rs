@@ -1,7 +1,7 @@
 //! Reads a job's current configuration from the cluster, and compares task configurations.
 
 use crate::convert;
-use crate::exit::{Exit, Outcome};
+use crate::exit::Outcome;
 use crate::key::ClusterJob;
 use crate::render::fields::{Difference, differences};
 use crate::session::Session;
@@ -38,8 +38,7 @@ pub(crate) fn versions(
     let job = Some(convert::job_key(&key.job));
     let request = Request::GetJobVersions(Box::new(JobArguments { job }));
     match session.query(&key.cluster, &request) {
-        // An unknown method does not produce an API response.
-        Err(error) if error.exit == Exit::Unknown => Ok(None),
+        Err(error) if error.lacks_method => Ok(None),
         result => result,
     }
 }

@@ -508,10 +508,13 @@ impl Scheduler {
                 Exit::Auth,
                 format!("The scheduler at {uri} rejected {method}: {reason}"),
             )),
-            TransportError::UnknownMethod => Err(CommandError::unknown(format!(
-                "The scheduler at {uri} is too old for this command: it has no method {method}. \
+            TransportError::UnknownMethod => Err(CommandError {
+                lacks_method: true,
+                ..CommandError::unknown(format!(
+                    "The scheduler at {uri} is too old for this command: it has no method {method}. \
                      Upgrade it to the version of this client."
-            ))),
+                ))
+            }),
             TransportError::Ssh(reason) => Err(CommandError::network(format!(
                 "Cannot reach the scheduler: {reason}"
             ))),
@@ -597,6 +600,7 @@ pub(crate) fn expect_ok(
                 message: format!("{heading}\n\t{reason}"),
                 rejection: Some(reason),
                 is_denied: code == Some(ResponseCode::AuthFailed),
+                lacks_method: false,
             })
         }
     }
