@@ -5,6 +5,7 @@ use super::{Api, validate};
 use aurora_access::Caller;
 use aurora_model::{TaskConfig, edge};
 use aurora_policy::update::is_same_config;
+use aurora_storage::JobState;
 use aurora_thrift::{Request, api};
 use std::sync::Arc;
 
@@ -36,7 +37,9 @@ impl Api {
             return Ok(());
         };
         let tables = self.scheduler.read().await?;
-        let record = tables.job_record(&config.job);
+        let record = tables
+            .job_record(&config.job)
+            .filter(|it| *it.state() != JobState::Killed);
         let stored = record.as_ref().map(|it| &it.current().job.task);
         let drops_defaults = stored.is_some_and(|it| {
             it.runtime.has_clean_workdir
