@@ -39,18 +39,21 @@ def forgotten_worker_prevents_the_upgrade(cluster):
     wait_for("the old agent", lambda: old_agent(host)["connected"])
     check_refused(host, "another host of the cluster")
     host.run("systemctl stop forgotten")
+    # The host may just not have reconnected yet.
+    check_refused(host, "try again in a minute")
     wait_for("its absence", lambda: not old_agent(host)["connected"])
+    host.run("touch -d '1 minute ago' /run/aurora-upgrade-refused")
 
 
 def skipped_configuration_prevents_the_upgrade(cluster):
     [host] = cluster.hosts
     host.run(f"touch /etc/aurora/skip-unreadable; chmod 0600 {CONFIGURATION}")
-    check_refused(host, "which it cannot read")
+    check_refused(host, "which it could not read")
 
 
 def upgrade_succeeds_once_both_are_corrected(cluster):
     [host] = cluster.hosts
-    host.run(f"chmod 0644 {CONFIGURATION}")
+    host.run(f"chmod 0644 {CONFIGURATION}; rm /etc/aurora/skip-unreadable")
     upgrade.install(host, "current")
     upgrade.check_no_markers(host)
     cluster.leader()
