@@ -50,7 +50,8 @@ impl DriverUnderTest<'_> {
                 self.reports.extend(tasks);
             }
             DriverEvent::Status { report, .. } => self.reports.push_back(report),
-            DriverEvent::AgentDown { .. }
+            DriverEvent::AgentDisconnected(_)
+            | DriverEvent::AgentDown { .. }
             | DriverEvent::BlockedPorts { .. }
             | DriverEvent::Contacts { .. }
             | DriverEvent::Data { .. }

@@ -478,6 +478,7 @@ impl Engine {
             return;
         }
         match event {
+            DriverEvent::AgentDisconnected(agent) => drop(self.leader.unlinked.insert(agent)),
             DriverEvent::AgentDown { agent, session } => self.agent_down(now, &agent, session),
             DriverEvent::AgentOffers(offer) if self.is_retired(&offer.agent) => {}
             DriverEvent::AgentUp { offer, tasks } if self.is_retired(&offer.agent) => {

@@ -47,6 +47,8 @@ pub(super) struct LeaderState {
     pub(super) disconnected_at: Instant,
     /// When each agent lost its latest connection in this term.
     pub(super) disconnects: imbl::OrdMap<AgentId, Instant>,
+    /// The agents whose connection has closed. They get no tasks, but count as connected until they time out.
+    pub(super) unlinked: imbl::OrdSet<AgentId>,
     /// When agents first and last showed a later term, while none was connected.
     pub(super) outranked: Option<(Instant, Instant)>,
     /// Start of the term.

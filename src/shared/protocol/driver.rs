@@ -82,6 +82,8 @@ pub enum DriverCommand {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DriverEvent {
+    /// An agent's connection has closed, so orders cannot reach it. `AgentUp` or `AgentDown` follows.
+    AgentDisconnected(AgentId),
     /// An agent is unreachable. Its tasks may still be running.
     AgentDown {
         agent: AgentId,

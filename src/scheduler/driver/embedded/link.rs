@@ -375,6 +375,10 @@ async fn serve_agent(
             "agent {agent} on {} disconnected: {reason}; waiting for it to reconnect",
             hello.host
         );
+        while let Err(SendError::Full(_)) = shared.registry.report_disconnected(term, agent, number)
+        {
+            shared.registry.wait_for_capacity().await;
+        }
         rt::sleep_until(received + timeout).await;
         registration.report_down().await;
     }

@@ -466,6 +466,18 @@ impl Registry {
         Some(entry.last_seen)
     }
 
+    /// Reports that orders cannot reach an agent, unless it has reconnected.
+    pub(super) fn report_disconnected(
+        &self,
+        term: &Term,
+        agent: &AgentId,
+        number: u64,
+    ) -> Result<(), SendError> {
+        let mut state = self.state.lock();
+        state.entry(term, agent, number).ok_or(SendError::Over)?;
+        self.send(DriverEvent::AgentDisconnected(agent.clone()))
+    }
+
     /// Reports an agent that has not reconnected as down.
     pub(super) fn report_down(
         &self,

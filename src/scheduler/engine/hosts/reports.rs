@@ -125,7 +125,8 @@ impl Engine {
         reports: &[TaskReport],
     ) {
         let known = self.leader.hosts.get(&agent_host.agent);
-        let has_changed = known != Some(&agent_host);
+        let was_unlinked = self.leader.unlinked.remove(&agent_host.agent).is_some();
+        let has_changed = was_unlinked || known != Some(&agent_host);
         if known.is_none_or(|known| known.session != agent_host.session) {
             self.reset_backoff(&agent_host.agent);
         }

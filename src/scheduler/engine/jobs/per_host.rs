@@ -26,6 +26,8 @@ pub(crate) struct Connections {
     /// Whether an agent may be about to reconnect.
     pub(crate) expects_agents: bool,
     pub(crate) absences: Absences,
+    /// The hosts that still count as connected, although orders cannot reach them.
+    pub(crate) unlinked: imbl::OrdSet<AgentId>,
 }
 
 /// Tells a host that has just left from one that is down.
@@ -264,6 +266,7 @@ impl Engine {
         Connections {
             hosts: self.leader.hosts.snapshot(),
             expects_agents: self.expects_agents(now),
+            unlinked: self.leader.unlinked.clone(),
             absences: Absences {
                 since: self.leader.disconnects.clone(),
                 term_start: self.leader.leading_since,

@@ -29,6 +29,8 @@ pub(crate) enum Obstacle<'a> {
     Stray,
     #[error("{0}")]
     Port(PortConflict<'a>),
+    #[error("the host's agent has just disconnected")]
+    Unlinked,
     #[error("the host is paused because it recently lost a task")]
     Paused,
     #[error("the host is still starting other tasks")]
@@ -83,6 +85,9 @@ impl<'a> Room<'a> {
         }
         if let Some(conflict) = fixed_ports::conflict(self.tables, agent, config) {
             return Some(Obstacle::Port(conflict));
+        }
+        if leader.unlinked.contains(agent) {
+            return Some(Obstacle::Unlinked);
         }
         if leader.failing.is_closed(agent, config, self.now) {
             return Some(Obstacle::Paused);

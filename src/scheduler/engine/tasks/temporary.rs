@@ -267,7 +267,14 @@ fn run_host<'c>(
     let preferred = (own.chain(tables.tasks_of_job(&job.key))).find_map(|it| it.agent.as_ref());
     let pins = |host: &AgentHost| incoming::pins_on(tables, &job.key, host);
     let is_pinning = config.runtime.creates_data_of_parent();
-    hosts.sort_by_key(|it| (is_pinning.then(|| pins(it)), Some(&it.agent) != preferred));
+    hosts.sort_by_key(|it| {
+        let is_unlinked = connections.unlinked.contains(&it.agent);
+        (
+            is_unlinked,
+            is_pinning.then(|| pins(it)),
+            Some(&it.agent) != preferred,
+        )
+    });
     first_suitable(hosts, &job.task, config)
 }
 

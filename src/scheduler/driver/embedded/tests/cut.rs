@@ -71,7 +71,7 @@ impl Scheduler {
                 }
             }
             DriverEvent::Status { report, .. } => self.handle_report(agent, &report),
-            DriverEvent::AgentDown { .. } => {}
+            DriverEvent::AgentDisconnected(_) | DriverEvent::AgentDown { .. } => {}
             other => panic!("{other:?} is only sent by other drivers"),
         }
     }

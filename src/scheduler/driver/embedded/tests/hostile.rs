@@ -186,6 +186,11 @@ fn agent_is_reported_down_unless_it_reconnects_in_time() {
         let second = agent(&disk, config(&[side.address], 2));
         assert_eq!(side.up().await.0.session, AgentSession(2));
         drop(second);
+        let closed = soon("the disconnection", side.events.recv()).await;
+        assert_eq!(
+            closed,
+            Ok(DriverEvent::AgentDisconnected(AgentId::new("a1")))
+        );
         let down = DriverEvent::AgentDown {
             agent: AgentId::new("a1"),
             session: AgentSession(2),

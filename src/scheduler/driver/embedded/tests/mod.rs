@@ -270,8 +270,14 @@ async fn side(options: EmbeddedOptions) -> TestScheduler {
 }
 
 impl TestScheduler {
+    /// Skips disconnections, which are not reported if the agent reconnects first.
     async fn event(&self) -> DriverEvent {
-        soon("an event", self.events.recv()).await.unwrap()
+        loop {
+            match soon("an event", self.events.recv()).await.unwrap() {
+                DriverEvent::AgentDisconnected(_) => {}
+                event => return event,
+            }
+        }
     }
 
     async fn up(&self) -> (AgentOffer, Vec<TaskReport>) {
