@@ -93,6 +93,10 @@ fn is_terminal(status: S) -> bool {
     matches!(status, S::Finished | S::Failed | S::Killed | S::Lost)
 }
 
+fn ends(op: &Op, id: &TaskId) -> bool {
+    matches!(op, Op::SetStatus { task, event, .. } if task == id && is_terminal(event.status))
+}
+
 /// Whether a task in this state occupies resources on its host.
 fn occupies_host(status: S) -> bool {
     !is_terminal(status) && !matches!(status, S::Pending | S::Throttled | S::Init)
@@ -209,7 +213,10 @@ impl Validator {
             self.fault(format!("version {version} follows {}", self.version));
         }
         self.version = version;
-        ops.into_iter().for_each(|op| self.op(op));
+        let mut ops = ops.into_iter().peekable();
+        while let Some(op) = ops.next() {
+            self.op(op, ops.peek());
+        }
         for id in std::mem::take(&mut self.displaced) {
             let status = self.tasks.get(&id).map(|task| task.status);
             if let Some(status) = status.filter(|it| *it != S::Killing && !is_terminal(*it)) {
@@ -218,7 +225,7 @@ impl Validator {
         }
     }
 
-    fn op(&mut self, op: Op) {
+    fn op(&mut self, op: Op, next: Option<&Op>) {
         match op {
             Op::AddTasks {
                 config,
@@ -259,7 +266,10 @@ impl Validator {
                 event,
                 ..
             } => {
-                self.reinstate(&task, &host, &event);
+                // A run that only delivers its result takes no room.
+                if self.reinstate(&task, &host, &event) && next.is_some_and(|it| ends(it, &task)) {
+                    return self.transition(&task, &event);
+                }
                 self.assign(&task, &host, ports.into_values().collect(), &event);
             }
             Op::SetStatus { task, event, .. } => self.transition(&task, &event),
@@ -381,8 +391,8 @@ impl Validator {
         }
     }
 
-    /// Lets a LOST task resume on its own host, subject to all checks of a new placement.
-    fn reinstate(&mut self, id: &TaskId, host: &str, event: &TaskEvent) {
+    /// Lets a LOST task resume on its own host. Returns whether the event does that.
+    fn reinstate(&mut self, id: &TaskId, host: &str, event: &TaskEvent) -> bool {
         let is_lost = |task: &Task| task.status == S::Lost && task.host.as_deref() == Some(host);
         if event.status == S::Running
             && self.tasks.get(id).is_some_and(is_lost)
@@ -400,7 +410,9 @@ impl Validator {
                 &with(S::Pending),
             );
             self.transition(id, &with(S::Assigned));
+            return true;
         }
+        false
     }
 
     fn assign(&mut self, id: &TaskId, host: &str, ports: Vec<u16>, event: &TaskEvent) {

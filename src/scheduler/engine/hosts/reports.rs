@@ -459,6 +459,7 @@ fn handle_report(step: &mut Step<'_>, agent: &AgentId, report: &TaskReport) {
         // Mesos' name for an agent as the source of a report.
         step.context.count("task_lost_SOURCE_SLAVE", 1);
     }
+    strays::reinstate_for_result(step, agent, report);
     let task = step.tables.task(&report.task).cloned();
     match task.filter(|task| task.agent.as_ref() == Some(agent)) {
         Some(task) => {

@@ -1,7 +1,8 @@
 //! Strays are tasks that are still running on a reconnecting agent although the scheduler no longer expects them.
 //!
 //! A healthy stray whose replacement was never placed is reinstated. Any other is killed, and until it has exited it
-//! holds its resources and keeps its job off that host.
+//! holds its resources and keeps its job off that host. A run that has ended meanwhile is reinstated only to take its
+//! result.
 //!
 //! Nothing is stored: a new leader places no task on an agent until that agent has listed its tasks.
 
@@ -12,12 +13,15 @@ use crate::placement::revocable::Revocable;
 use crate::step::{Reason, Step};
 use aurora_base::clock::Now;
 use aurora_model::{
-    AgentId, Cause, JobKey, Resources, ScheduleStatus, ScheduledTask, TaskId, TaskReport, TaskState,
+    AgentId, Cause, JobKey, NamedPorts, Resources, ScheduleStatus, ScheduledTask, TaskId,
+    TaskReport, TaskState,
 };
 use aurora_policy::lifecycle;
 use aurora_policy::placement::{AgentHost, Demand, evaluate};
+use aurora_policy::update::InjectedBug;
 use aurora_storage::{Op, Tables};
 use std::collections::BTreeMap;
+use std::iter::successors;
 use std::sync::Arc;
 
 /// The strays of one agent. The value is `None` for a task that is not in the tables.
@@ -122,17 +126,63 @@ pub(crate) fn reinstate(
         && yields_to_ancestor(&step.tables, &replacement)
         && fits(step, revocable, agent_host, &task)
     {
-        step.remove(&replacement);
-        let reason = "Its agent reconnected before a replacement was placed.";
-        let reason = Reason::new(Cause::AgentReconnected, reason);
-        step.apply(Op::Assign {
-            task: task.id.clone(),
-            agent: agent_host.agent.clone(),
-            host: agent_host.host.clone(),
-            ports: task.ports.clone(),
-            event: step.event(Some(&task), ScheduleStatus::Running, reason),
-        });
+        let task = ScheduledTask {
+            host: Some(agent_host.host.clone()),
+            ..ScheduledTask::clone(&task)
+        };
+        take_back(step, &task, &replacement);
     }
+}
+
+/// Makes a lost run RUNNING again if `report` has its result, so that its unplaced replacement does not repeat it.
+pub(crate) fn reinstate_for_result(step: &mut Step<'_>, agent: &AgentId, report: &TaskReport) {
+    if !matches!(report.state, TaskState::Failed | TaskState::Finished)
+        || InjectedBug::DropLateResults.is_on()
+    {
+        return;
+    }
+    let tables = &step.tables;
+    let is_lost_run = |task: &&Arc<ScheduledTask>| {
+        !task.config.is_service
+            && task.agent.as_ref() == Some(agent)
+            && lifecycle::is_presumed_lost(task)
+    };
+    let Some(task) = tables.task(&report.task).filter(is_lost_run) else {
+        return;
+    };
+    let replacement = tables.active_instance(task.job(), task.instance);
+    let Some(replacement) = replacement.filter(|it| yields_to_ancestor(tables, it)) else {
+        return;
+    };
+    // Earlier replacements may have gone to hosts that were cut off as well.
+    let ancestor = |it: &ScheduledTask| tables.task(it.ancestor.as_ref()?);
+    let mut lost = successors(ancestor(replacement), |it| ancestor(it))
+        .take_while(|it| lifecycle::is_presumed_lost(it));
+    if lost.any(|it| it.id == task.id) {
+        // Other tasks may have its ports by now.
+        let task = ScheduledTask {
+            ports: NamedPorts::new(),
+            ..ScheduledTask::clone(task)
+        };
+        let replacement = Arc::clone(replacement);
+        take_back(step, &task, &replacement);
+    }
+}
+
+fn take_back(step: &mut Step<'_>, task: &ScheduledTask, replacement: &Arc<ScheduledTask>) {
+    let (Some(agent), Some(host)) = (task.agent.clone(), task.host.clone()) else {
+        return;
+    };
+    step.remove(replacement);
+    let reason = "Its agent reconnected before a replacement was placed.";
+    let reason = Reason::new(Cause::AgentReconnected, reason);
+    step.apply(Op::Assign {
+        task: task.id.clone(),
+        agent,
+        host,
+        ports: task.ports.clone(),
+        event: step.event(Some(task), ScheduleStatus::Running, reason),
+    });
 }
 
 /// Whether the task could be placed on the host now, with its existing ports.

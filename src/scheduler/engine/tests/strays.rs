@@ -6,6 +6,8 @@ use super::world::{World, config, create, key, kill};
 use crate::command::AdminCommand;
 use crate::command::Command;
 use aurora_model::{AgentId, MilliCpus, ScheduleStatus as S, TaskId, TaskState};
+use aurora_protocol::driver::DriverEvent;
+use aurora_storage::VersionOutcome;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -176,4 +178,59 @@ fn other_jobs_cannot_use_resources_of_stray_tasks() {
     world.run_until_idle();
     assert_eq!(world.tables().count(S::Starting), 1);
     assert_stopped_first(world, &task);
+}
+
+#[test]
+fn result_of_a_lost_run_is_accepted_even_on_a_drained_host() {
+    for (state, status, outcome) in [
+        (TaskState::Finished, S::Finished, VersionOutcome::Succeeded),
+        (TaskState::Failed, S::Failed, VersionOutcome::Failed),
+    ] {
+        let mut world = World::new(1);
+        world.agent_up("a");
+        world.submit(&create(
+            config("j", |it| (it.is_service, it.max_task_failures) = (false, 1)),
+            1,
+        ));
+        run_all(&mut world);
+        world.agent_down("a");
+        world.transition_all(TaskState::Running, state);
+        pass_grace(&mut world);
+        // The replacement goes to a host that is cut off too.
+        world.agent_up("b");
+        world.pass(Duration::from_secs(60));
+        world.turn();
+        world.agent_down("b");
+        world.pass(world.options.unreachable_agent_grace);
+        world.run_until_idle();
+        assert_eq!(world.statuses(&key("j")), [S::Pending, S::Lost, S::Lost]);
+        world.submit(&drain(&["a"], 0));
+        world.agent_up("a");
+        world.agent_up("b");
+        world.run_until_idle();
+        assert_eq!(world.statuses(&key("j")), [S::Lost, status]);
+        assert_eq!(world.started.len(), 1);
+        let record = world
+            .tables()
+            .job_record(&key("j"))
+            .unwrap()
+            .current()
+            .outcome;
+        assert_eq!(record, outcome);
+    }
+}
+
+#[test]
+fn agent_that_has_just_disconnected_gets_no_task_until_it_is_back() {
+    let mut world = World::new(1);
+    world.agent_up("a");
+    let event = DriverEvent::AgentDisconnected(AgentId::new("a"));
+    world.engine.handle_driver(world.now, event);
+    world.submit(&create(config("j", |_| {}), 1));
+    world.pass(Duration::from_secs(5));
+    world.run_until_idle();
+    assert_eq!(world.statuses(&key("j")), [S::Pending]);
+    world.agent_up("a");
+    world.run_until_idle();
+    assert_eq!(world.statuses(&key("j")), [S::Starting]);
 }

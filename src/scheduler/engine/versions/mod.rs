@@ -320,7 +320,11 @@ pub(super) fn follow_batch_tasks(step: &mut Step<'_>) {
         let Some(version) = running_batch(step, job) else {
             continue;
         };
+        let next = step.changes.get(index + 1).and_then(|it| it.after.as_ref());
+        let has_yielded = next.is_some_and(|it| it.job() == job && it.instance == before.instance);
         let outcome = match (before.status, status) {
+            // The task whose place it had is reinstated, and decides the outcome.
+            (_, None) if has_yielded => continue,
             _ if step.tables.active_instance(job, before.instance).is_some() => continue,
             (ScheduleStatus::Killing, _) | (_, None) => VersionOutcome::Aborted,
             (_, Some(ScheduleStatus::Finished)) => {

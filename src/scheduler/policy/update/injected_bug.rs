@@ -58,6 +58,12 @@ pub enum InjectedBug {
     MoveDataInUse,
     /// A clone takes over the pins of a disconnected host with its name.
     CloneIsSuccessor,
+    /// The result of a run that counts as lost is discarded.
+    DropLateResults,
+    /// Placement ignores where a version has failed.
+    IgnoreFailedHosts,
+    /// A drain stops a service before its replacement has started.
+    StopBeforeMove,
 }
 
 thread_local! {
