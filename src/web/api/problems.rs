@@ -5,6 +5,7 @@ use super::respond::{self, ReadResult, Rejection};
 use super::{Api, health};
 use aurora_access::Caller;
 use aurora_base::advice::set_setting;
+use aurora_base::clock;
 use aurora_base::sync::Mutex;
 use aurora_base::terminal;
 use aurora_model::{Backup, Capability, JobKey, Problem};
@@ -186,6 +187,10 @@ impl Api {
         notes.extend(drained);
         notes.extend(due_batch_job_notes(&self.scheduler.tables()));
         notes.extend(unfinished_deploy_notes(&self.scheduler.tables()));
+        notes.extend(health::failed_hosts::notes(
+            clock::wall(),
+            &self.scheduler.tables(),
+        ));
         notes.extend(self.host_notes(caller));
         notes.extend(self.public_access_note());
         notes.extend(self.scheduler.tables().is_rehearsal().then(rehearsal_note));

@@ -115,6 +115,7 @@ fn problem(cause: &JobCause, shows_detail: bool) -> JobProblem {
         C::UpdateFailed => K::UpdateFailed,
         C::MixedVersions => K::MixedVersions,
         C::NotSpread => K::NotSpread,
+        C::FailsOnHost => K::FailsOnHost,
         C::RequestsFailing => K::RequestsFailing,
         C::Domain => K::Domain,
         C::Unready | C::Starting | C::Stopping => K::Unready,

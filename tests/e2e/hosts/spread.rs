@@ -1,4 +1,4 @@
-//! A service whose instances all run on one host.
+//! Which hosts a job uses, and what `status` and `doctor` say about that.
 
 use super::commands::agent;
 use crate::deploy::plans::{assert_has, key, run, started};
@@ -45,4 +45,44 @@ jobs = [job(name='web', expose={}), job(name='bound', command='exec sleep 600', 
     wait("the problem to clear", || {
         !doctor().contains("depends on one host")
     });
+}
+
+#[test]
+fn cron_job_leaves_a_host_on_which_it_fails_and_that_host_is_named() {
+    let world = started("fails-on-host");
+    let _second = agent(&world, "127.0.0.2", world.peer_port);
+    wait("the second host", || {
+        run(&world, "host list", 0).contains("127.0.0.2")
+    });
+    let source = format!(
+        "jobs = [Job(role='{}', name='report', cron_schedule='0 3 29 2 *',
+            command='test {{{{mesos.hostname}}}} = 127.0.0.1')]",
+        role()
+    );
+    run(
+        &world,
+        &format!("deploy --yes {}", write_jobs(&world, &source)),
+        0,
+    );
+    let count = |status| {
+        tasks_with_retries(&world)
+            .iter()
+            .filter(|it| status_of(it) == status)
+            .count()
+    };
+    for runs in 1..=5 {
+        run(&world, &format!("cron start {}", key("report")), 0);
+        wait("the run", || {
+            count(ScheduleStatus::Finished) + count(ScheduleStatus::Failed) == runs
+        });
+    }
+    assert_eq!(count(ScheduleStatus::Failed), 1);
+    for command in ["status", "doctor"] {
+        let output = text(&world.client(&[command]));
+        let words = Vec::from_iter(output.split_whitespace()).join(" ");
+        assert_has(
+            &words,
+            &["failed on host 127.0.0.2, but works on 127.0.0.1"],
+        );
+    }
 }

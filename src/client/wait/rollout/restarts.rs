@@ -45,9 +45,13 @@ pub(crate) fn check(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<
 
 /// Whether a service is healthy except for problems that its deployed version did not cause.
 fn has_only_external_problems(status: &JobStatus) -> bool {
-    use JobProblemKind::{NotSpread, Restarted, UpdateFailed};
-    let is_harmless =
-        |it: &JobProblem| matches!(it.kind, Some(NotSpread | Restarted | UpdateFailed));
+    use JobProblemKind::{FailsOnHost, NotSpread, Restarted, UpdateFailed};
+    let is_harmless = |it: &JobProblem| {
+        matches!(
+            it.kind,
+            Some(FailsOnHost | NotSpread | Restarted | UpdateFailed)
+        )
+    };
     status.problems.iter().any(is_external)
         && status
             .problems

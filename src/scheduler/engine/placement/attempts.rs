@@ -1,6 +1,7 @@
 //! Task placement attempts.
 
 use super::capacity::is_revocable;
+use super::failed_hosts::FailedHosts;
 use super::pending::Group;
 use super::room::{Claimant, Room};
 use super::spread::{Spread, waits_for_hosts};
@@ -13,7 +14,9 @@ use crate::timers::Timer;
 use crate::updates::is_switching;
 use crate::{Engine, timeouts};
 use aurora_base::clock::{Instant, Now};
-use aurora_model::{InstanceKey, NamedPorts, Resources, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_model::{
+    AgentId, InstanceKey, NamedPorts, Resources, ScheduleStatus, ScheduledTask, TaskConfig,
+};
 use aurora_policy::placement::{
     AgentHost, Demand, HostIndex, Limits, NearestFit, Scan, Search, VetoKind, assign_ports,
     evaluate,
@@ -120,31 +123,49 @@ impl<'a> GroupSearch<'a> {
         };
         let (builds, spread) = (&self.builds, &self.spread);
         let instances = |host: &AgentHost| spread.instances(room.tables, &host.agent);
-        let search = |only_preferred: bool, nearest: &mut NearestFit, scan: &mut Scan| {
-            let query = Search {
-                demand: request.demand,
-                limits: request.limits,
-                free: |host: &AgentHost| request.free(host),
-                skip: |host: &AgentHost| {
-                    request.is_closed(host, claimant)
-                        || (only_preferred && !builds.is_preferred(&host.agent))
-                },
-                order: &room.options.offer_order,
-                rank: &rank,
-                instances: &instances,
+        let age = |at| room.now.wall.since(at);
+        let failed = FailedHosts::of(room.tables, &task.config, &age);
+        // Among hosts with as many instances, one without a failure comes first.
+        let load =
+            |host: &AgentHost| 2 * instances(host) + usize::from(failed.contains(&host.agent));
+        let search =
+            |is_skipped: &dyn Fn(&AgentId) -> bool, nearest: &mut NearestFit, scan: &mut Scan| {
+                let query = Search {
+                    demand: request.demand,
+                    limits: request.limits,
+                    free: |host: &AgentHost| request.free(host),
+                    skip: |host: &AgentHost| {
+                        request.is_closed(host, claimant) || is_skipped(&host.agent)
+                    },
+                    order: &room.options.offer_order,
+                    rank: &rank,
+                    instances: &load,
+                };
+                hosts.find(&query, nearest, scan)
             };
-            hosts.find(&query, nearest, scan)
+        // Uses a copy of the scan state, or the full search would treat the hosts skipped here as rejected.
+        let scan = self.scan.clone();
+        let search_some = |is_skipped: &dyn Fn(&AgentId) -> bool| {
+            search(is_skipped, &mut NearestFit::default(), &mut scan.clone())
         };
         let mut found = None;
         // A task starts sooner on a host that has its build. After a drain, it prefers a host that passed the probe.
         if self.demand.config.runtime.has_build() || follows_drain(room.tables, task) {
-            // Use a copy of the scan state, or the full search below would treat the hosts skipped here as rejected.
-            let (mut nearest, mut scan) = (NearestFit::default(), self.scan.clone());
-            found = search(true, &mut nearest, &mut scan);
+            found = search_some(&|agent| !builds.is_preferred(agent));
         }
-        let Some(host) = found.or_else(|| search(false, &mut self.nearest, &mut self.scan)) else {
+        let Some(mut host) =
+            found.or_else(|| search(&|_| false, &mut self.nearest, &mut self.scan))
+        else {
             return Placement::Nowhere;
         };
+        // If the job has failed on every suitable host, they take turns.
+        let avoided = failed.avoided();
+        if let Some(rank) = avoided.iter().position(|it| **it == host.agent) {
+            let mut counts = (rank + 1..=avoided.len()).rev();
+            let other =
+                counts.find_map(|count| search_some(&|agent| avoided[..count].contains(&agent)));
+            host = other.unwrap_or(host);
+        }
         if instances(host) > 0 && waits_for_hosts(room, task) {
             self.waits_for_hosts = true;
             return Placement::Later;

@@ -2,6 +2,7 @@
 
 pub(crate) mod attempts;
 pub(crate) mod capacity;
+pub(crate) mod failed_hosts;
 pub(crate) mod fixed_ports;
 pub(crate) mod holds;
 pub(crate) mod launches;

@@ -46,6 +46,7 @@ thrift_enum! {
         NotSpread "NOT_SPREAD" = 11,
         RequestsFailing "REQUESTS_FAILING" = 12,
         Domain "DOMAIN" = 13,
+        FailsOnHost "FAILS_ON_HOST" = 14,
     }
 }
 

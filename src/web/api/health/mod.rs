@@ -10,6 +10,7 @@ mod cluster_backup;
 mod data;
 pub mod data_backups;
 pub(crate) mod domains;
+pub(crate) mod failed_hosts;
 mod instances;
 mod jobs;
 pub(crate) mod keys;

@@ -1,6 +1,6 @@
 //! The state of a job and its causes. Commands, pages, metrics and problems only render it.
 
-use super::{domains, instances, one_line, outcomes, requests};
+use super::{domains, failed_hosts, instances, one_line, outcomes, requests};
 use crate::expose::blocked_port;
 use aurora_base::clock::Timestamp;
 use aurora_engine::view::{PendingReasons, View};
@@ -64,6 +64,8 @@ pub enum CauseKind {
     Domain,
     /// All instances run on one host, and a restart would spread them.
     NotSpread,
+    /// The job has failed on some hosts, and works on another.
+    FailsOnHost,
 }
 
 impl CauseKind {
@@ -333,6 +335,10 @@ impl<'a> JobStates<'a> {
         causes.extend(outcomes::of_update(self, record, is_mixed));
         causes.extend(outcomes::of_runs(self, record));
         causes.extend(requests::cause(self, record));
+        // No problem has this cause, and a pass over a large cluster must not read the history of every job.
+        if self.suspects.is_none() {
+            causes.extend(failed_hosts::cause(self.now, self.tables, record));
+        }
         causes.extend(domains::unreachable_domain_cause(self, record));
         let runtime = &record.current().job.task.runtime;
         for exposed in &runtime.expose {
@@ -374,7 +380,7 @@ fn condition(record: &JobRecord, health: &JobHealth) -> JobCondition {
         K::StopUnconfirmed | K::Stopping => Some(C::Stopping),
         // A failed first deploy leaves no tasks. Show the job as failed, because no user has killed it.
         K::UpdateFailed if health.lifecycle == api::JobState::Killed => Some(C::Failed),
-        K::UpdateFailed | K::ProcessRepeats | K::NotSpread => None,
+        K::UpdateFailed | K::ProcessRepeats | K::NotSpread | K::FailsOnHost => None,
     });
     implied.min().unwrap_or(match health.lifecycle {
         api::JobState::Active if *record.state() == JobState::ScaledToZero => C::ScaledToZero,

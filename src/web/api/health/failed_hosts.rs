@@ -1,0 +1,71 @@
+//! Names the hosts on which a job fails while it works elsewhere. That the host is at fault is a guess, so this is
+//! never a problem.
+
+use super::cluster::list;
+use super::state::{CauseKind, JobCause};
+use aurora_base::clock::Timestamp;
+use aurora_engine::view::FailedHosts;
+use aurora_policy::update::is_same_config;
+use aurora_protocol::usage::FAILURE_WINDOW;
+use aurora_storage::{JobKind, JobRecord, JobState, Tables};
+use aurora_thrift::api;
+
+pub(super) fn cause(now: Timestamp, tables: &Tables, record: &JobRecord) -> Option<JobCause> {
+    let (job, current) = (record.key(), &record.current().job.task);
+    // Instances with data differ in more than their hosts.
+    if tables.hosts().nth(1).is_none() || !current.runtime.data.is_empty() {
+        return None;
+    }
+    let last = || tables.task(&tables.job(job)?.ended().next_back()?.1);
+    let latest = tables.active_tasks_of_job(job).next().or_else(last);
+    let config = &latest
+        .filter(|it| is_same_config(current, &it.config))?
+        .config;
+    let FailedHosts { mut hosts, working } = FailedHosts::of(tables, config, &|at| now.since(at));
+    hosts.retain(|it| {
+        let is_recent = now.since(it.task.last_event_at().unwrap_or_default()) < FAILURE_WINDOW;
+        (it.is_avoided || is_recent)
+            && it
+                .task
+                .host
+                .as_ref()
+                .is_some_and(|it| tables.host(it).is_some())
+    });
+    let failed = hosts.first()?.task;
+    let summary = format!(
+        "failed on host {}, but works on {}",
+        list(
+            hosts
+                .iter()
+                .map(|it| it.task.host.as_deref().unwrap_or_default())
+        ),
+        working?.host.as_deref()?
+    );
+    Some(JobCause::new(CauseKind::FailsOnHost, &summary).with_task(failed))
+}
+
+pub(crate) fn notes(now: Timestamp, tables: &Tables) -> Vec<api::Problem> {
+    let note = |record: &JobRecord| {
+        let (job, cause) = (record.key(), cause(now, tables, record)?);
+        let retry = match record.current().kind() {
+            JobKind::Service => format!(" Then run 'aurora restart {job}'."),
+            _ => String::new(),
+        };
+        let remedy = format!(
+            "Read 'aurora logs --history {job}'. Install what the host lacks, or exclude it with a constraint.{retry}"
+        );
+        let detail = "new tasks prefer the other hosts".to_owned();
+        Some(crate::inspection::note(
+            "fails_on_host",
+            job,
+            &cause.summary,
+            detail,
+            remedy,
+        ))
+    };
+    let records = tables.stored_records().filter(|it| {
+        let is_running = tables.active_tasks_of_job(it.key()).next().is_some();
+        *it.state() == JobState::Active && (is_running || it.current().kind() == JobKind::Cron)
+    });
+    records.filter_map(|it| note(it)).collect()
+}
