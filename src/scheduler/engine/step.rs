@@ -1,7 +1,7 @@
 //! A step is a transaction: its changes are made on a clone of the head and are applied or discarded as a whole.
 
 use super::data;
-use super::hosts::maintenance;
+use super::hosts::{drain_overlap, maintenance};
 use super::jobs::job_counters::JobCounters;
 use super::jobs::per_host::Connections;
 use super::options::EngineOptions;
@@ -357,6 +357,8 @@ impl<'a> Step<'a> {
                     self.save(&before, to, reason.clone(), failed);
                     if to == ScheduleStatus::Finished {
                         data::incoming::follow_finished(self, &before);
+                    } else if to.is_stopping() {
+                        drain_overlap::cancel(self, &before);
                     }
                 }
                 Effect::Reschedule if before.config.runtime.temporary.is_some() => {}
@@ -419,6 +421,9 @@ impl<'a> Step<'a> {
         // Reload the task to include the event that was just saved.
         let ended = self.tables.task(&before.id).unwrap_or(before).clone();
         self.context.count_restart(&ended);
+        if drain_overlap::hand_over(self, &ended) {
+            return;
+        }
         let flapping = self.context.options.flapping;
         let tables = &self.tables;
         let find = |id: &TaskId| tables.task(id).cloned();

@@ -3,6 +3,7 @@
 //! The scheduler predicts the placement. Whether a host has the user, the image, the files and the build is known only
 //! there, so the [temporary task](crate::jobs::builds) of a build finds that out.
 
+use super::drain_overlap::{self, Progress};
 use super::rename::is_former_name;
 use crate::jobs::builds::{Builds, cause, started};
 use crate::jobs::secrets;
@@ -10,9 +11,9 @@ use crate::step::Step;
 use crate::tasks::temporary::{build_hosts, connected};
 use crate::view::Forecast;
 use crate::{Engine, timeouts};
-use aurora_base::clock::Timestamp;
+use aurora_base::clock::{Now, Timestamp};
 use aurora_model::{
-    Capability, Cause, JobKey, MaintenanceMode, ScheduleStatus, ScheduledTask, TaskConfig,
+    Capability, Cause, JobKey, MaintenanceMode, ScheduleStatus, ScheduledTask, TaskConfig, TaskId,
 };
 use aurora_policy::maintenance::remaining_ms;
 use aurora_policy::placement::AgentHost;
@@ -34,6 +35,8 @@ pub enum DrainHold {
     Probe,
     /// Tasks that are already moving may need the same resources.
     Turn,
+    /// The replacement is starting beside the task.
+    Replacement,
     /// No other host could start the replacement, for this reason.
     Blocked(String),
 }
@@ -43,7 +46,7 @@ impl DrainHold {
     pub fn failure(&self) -> Option<&str> {
         match self {
             Self::Build(Some(reason)) | Self::Blocked(reason) => Some(reason),
-            Self::Build(None) | Self::Probe | Self::Turn => None,
+            Self::Build(None) | Self::Probe | Self::Replacement | Self::Turn => None,
         }
     }
 }
@@ -86,10 +89,14 @@ impl DrainHolds {
     }
 }
 
-/// Whether a task replaces one that was drained.
+/// Whether a task replaces one on a draining host.
 pub(crate) fn follows_drain(tables: &Tables, task: &ScheduledTask) -> bool {
     let ancestor = task.ancestor.as_ref().and_then(|it| tables.task(it));
-    ancestor.is_some_and(|it| it.events.iter().any(|it| it.cause == Some(Cause::Drain)))
+    let mut events = task
+        .events
+        .iter()
+        .chain(ancestor.into_iter().flat_map(|it| &it.events));
+    events.any(|it| it.cause == Some(Cause::Drain))
 }
 
 /// Whether a drain replaces the task on another host.
@@ -106,12 +113,14 @@ pub(super) struct DrainGuard {
     forecast: Forecast,
     /// The drained tasks of all hosts whose replacements have yet to be placed.
     moving: Vec<Arc<TaskConfig>>,
+    /// The tasks whose replacements have started beside them.
+    overlapping: BTreeMap<TaskId, Progress>,
 }
 
 impl Engine {
     /// Returns `None` on Mesos, whose offers predict nothing, and for a cluster's only host, which is drained in order
     /// to stop its tasks.
-    pub(super) fn drain_guard(&self) -> Option<DrainGuard> {
+    pub(super) fn drain_guard(&self, now: Now) -> Option<DrainGuard> {
         let (tables, forecast) = (&self.head, self.forecast());
         let mut hosts = tables.hosts().filter(|it| !is_former_name(tables, it));
         let uses_mesos = self.context.options.agent_reconnect_timeout.is_none();
@@ -132,20 +141,37 @@ impl Engine {
             .hosts()
             .filter(|it| it.mode >= MaintenanceMode::Draining);
         let tasks = drained.flat_map(|it| tables.tasks_on_host(&it.host));
-        let moving = tasks.filter(|it| is_movable(tables, it) && is_moving(it));
-        let moving = moving.map(|it| Arc::clone(&it.config)).collect();
-        Some(DrainGuard { forecast, moving })
+        let (mut moving, mut overlapping) = (Vec::new(), BTreeMap::new());
+        for task in tasks.filter(|it| is_movable(tables, it)) {
+            let progress = self.move_progress(now, task);
+            let new = drain_overlap::replacement(tables, task.job(), task.instance);
+            let needs_room = matches!(progress, Some(Progress::Waiting(_)))
+                && new.is_some_and(|it| it.agent.is_none());
+            if needs_room || is_moving(task) {
+                moving.push(Arc::clone(&task.config));
+            }
+            overlapping.extend(progress.map(|it| (task.id.clone(), it)));
+        }
+        Some(DrainGuard {
+            forecast,
+            moving,
+            overlapping,
+        })
     }
 }
 
 impl DrainGuard {
     /// Returns why a task must stay, and starts the builds or probes that it waits for.
     pub(super) fn hold(&self, step: &mut Step<'_>, task: &ScheduledTask) -> Option<DrainHold> {
-        let request = step.tables.maintenance(task.host.as_ref()?)?;
-        let (config, since) = (&*task.config, request.created);
-        let is_forced = remaining_ms(request, &|at| step.age(at)) <= 0;
-        if is_forced || task.status != ScheduleStatus::Running || !is_movable(&step.tables, task) {
+        let (config, since) = (&*task.config, unforced_since(step, task)?);
+        if task.status != ScheduleStatus::Running || !is_movable(&step.tables, task) {
             return None;
+        }
+        if let Some(Progress::Waiting(hold)) = self.overlapping.get(&task.id) {
+            return Some(hold.clone());
+        }
+        if let Some(hold) = drain_overlap::hold(step, task) {
+            return Some(hold);
         }
         if let Err(messages) = secrets::reader(&step.tables, &step.context.options).values(config) {
             return Some(DrainHold::Blocked(Vec::from_iter(messages).join(", ")));
@@ -191,12 +217,30 @@ impl DrainGuard {
         hold.or_else(|| targets.iter().any(is_contended).then_some(DrainHold::Turn))
     }
 
+    /// Whether the task's replacement has proved itself beside it.
+    pub(super) fn is_replaced(&self, task: &ScheduledTask) -> bool {
+        matches!(self.overlapping.get(&task.id), Some(Progress::Ready))
+    }
+
+    /// Whether the task's replacement is to start before the task stops.
+    pub(super) fn starts_beside(&self, step: &Step<'_>, task: &ScheduledTask) -> bool {
+        unforced_since(step, task).is_some()
+            && drain_overlap::applies_to(step, task)
+            && self.forecast.has_room(&task.config, 1)
+    }
+
     /// Records that this step has drained a task.
     pub(super) fn record_drain(&mut self, tables: &Tables, task: &ScheduledTask) {
         if is_movable(tables, task) {
             self.moving.push(Arc::clone(&task.config));
         }
     }
+}
+
+/// Returns when the drain of the task's host began, unless it has timed out.
+fn unforced_since(step: &Step<'_>, task: &ScheduledTask) -> Option<Timestamp> {
+    let request = step.tables.maintenance(task.host.as_ref()?)?;
+    (remaining_ms(request, &|at| step.age(at)) > 0).then_some(request.created)
 }
 
 /// Describes another instance of the job that has failed elsewhere since the drain began, and has not recovered.

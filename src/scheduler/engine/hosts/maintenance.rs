@@ -3,16 +3,19 @@
 //! A drain request is stored exactly as long as its host is DRAINING: the step in which the last task leaves makes the
 //! host DRAINED. A task that its SLA policy protects is retried at each poll until the request times out. A job without
 //! a policy moves one instance at a time: the next one is drained once the replacement is running. Per-host jobs
-//! are drained last. Until the request times out, the [guard](super::drain_guard) keeps tasks that could not move.
+//! are drained last. Until the request times out, the [guard](super::drain_guard) keeps tasks that could not move, and
+//! a service that deploys side by side [moves in that way](super::drain_overlap).
 //!
 //! SLA coordinators are queried through effects, with one request in flight per URL, so that a coordinator sees the
 //! result of its previous decision before it makes the next.
 
-use super::drain_guard::DrainGuard;
+use super::drain_guard::{DrainGuard, DrainHold};
+use super::drain_overlap;
 use super::rename::is_former_name;
 use crate::command::{SlaDecision, SlaReply, SlaRequest};
 use crate::step::{Outgoing, Reason, Step};
 use crate::timers::Timer;
+use crate::updates::overlap;
 use crate::{Engine, StepContext, timeouts};
 use aurora_base::clock::Now;
 use aurora_base::rng::Rng;
@@ -102,8 +105,15 @@ fn set_mode(step: &mut Step<'_>, host: &HostAttributes, mode: MaintenanceMode) {
 
 pub(super) fn remove_request(step: &mut Step<'_>, host: &str) {
     if step.tables.maintenance(host).is_some() {
+        let tasks = Vec::from_iter(
+            step.tables
+                .tasks_on_host(host)
+                .filter(|it| it.status.is_assigned())
+                .cloned(),
+        );
         let host = host.to_owned();
         step.apply(Op::RemoveMaintenance { host });
+        tasks.iter().for_each(|it| drain_overlap::cancel(step, it));
     }
 }
 
@@ -202,7 +212,6 @@ fn drain_host(step: &mut Step<'_>, host: &str, mut guard: Option<DrainGuard>) ->
     let mut ids: Vec<TaskId> = tasks.map(|task| task.id.clone()).collect();
     shuffle(&mut ids, &mut step.context.rng);
     let (mut remaining, mut holds) = (Remaining::default(), BTreeMap::new());
-    let rules = step.context.options.sla;
     let has_other_tasks = step
         .tables
         .tasks_on_host(host)
@@ -211,32 +220,43 @@ fn drain_host(step: &mut Step<'_>, host: &str, mut guard: Option<DrainGuard>) ->
         let Some(task) = step.tables.task(&id).filter(stays).cloned() else {
             continue;
         };
+        let job = task.job();
         // The other tasks may use a per-host service, such as a log shipper, until they have exited.
         if task.config.runtime.is_per_host && has_other_tasks {
-            remaining.waiting.insert(task.job().clone());
-            continue;
-        }
-        if task.status == Running && remaining.waiting.contains(task.job()) {
-            continue;
-        }
-        if let Some(hold) = guard.as_ref().and_then(|it| it.hold(step, &task)) {
-            holds.insert(task.job().clone(), hold);
-            remaining.waiting.insert(task.job().clone());
-            continue;
-        }
-        let (job, age) = (task.job(), |at| step.age(at));
-        let all = || step.tables.tasks_of_job(job).map(|task| &**task);
-        if is_paced(&request, &task, &age) && awaits_replacement(&request, &task, all(), &age) {
             remaining.waiting.insert(job.clone());
             continue;
         }
-        let active = step.tables.active_tasks_of_job(job);
-        let active = active.map(|task| &**task);
-        match may_drain(&rules, &request, &task, active, &|at| step.age(at)) {
+        if guard.as_ref().is_some_and(|it| it.is_replaced(&task)) {
+            evict(step, &task, None);
+            remaining.waiting.insert(job.clone());
+            continue;
+        }
+        let is_moving = drain_overlap::replacement(&step.tables, job, task.instance).is_some();
+        if task.status == Running && !is_moving && remaining.waiting.contains(job) {
+            continue;
+        }
+        if let Some(hold) = guard.as_ref().and_then(|it| it.hold(step, &task)) {
+            holds.insert(job.clone(), hold);
+            remaining.waiting.insert(job.clone());
+            continue;
+        }
+        let age = |at| step.age(at);
+        let all = || step.tables.tasks_of_job(job).map(|task| &**task);
+        if !is_moving
+            && is_paced(&request, &task, &age)
+            && awaits_replacement(&request, &task, all(), &age)
+        {
+            remaining.waiting.insert(job.clone());
+            continue;
+        }
+        let active = step.tables.active_tasks_of_job(job).map(|task| &**task);
+        match may_drain(&step.context.options.sla, &request, &task, active, &age) {
             Permit::Denied => {}
             Permit::Granted => {
-                let reason = Reason::new(Cause::Drain, DRAIN_MESSAGE);
-                step.transition(&id, ScheduleStatus::Draining, reason);
+                if !evict(step, &task, guard.as_ref()) {
+                    holds.insert(job.clone(), DrainHold::Replacement);
+                    remaining.waiting.insert(job.clone());
+                }
                 if let Some(guard) = &mut guard {
                     guard.record_drain(&step.tables, &task);
                 }
@@ -251,6 +271,23 @@ fn drain_host(step: &mut Step<'_>, host: &str, mut guard: Option<DrainGuard>) ->
     }
     step.context.drain_holds.set(host, holds);
     remaining
+}
+
+/// Stops a task and returns true, or starts its replacement beside it.
+fn evict(step: &mut Step<'_>, task: &ScheduledTask, guard: Option<&DrainGuard>) -> bool {
+    if guard.is_some_and(|it| it.starts_beside(step, task))
+        && overlap::start_beside(step, task, &task.config, Cause::Drain)
+    {
+        return false;
+    }
+    // A DRAINING task would get another replacement.
+    let to = if drain_overlap::hand_over(step, task) {
+        ScheduleStatus::Killing
+    } else {
+        ScheduleStatus::Draining
+    };
+    step.transition(&task.id, to, Reason::new(Cause::Drain, DRAIN_MESSAGE));
+    true
 }
 
 fn shuffle<T>(all: &mut [T], rng: &mut Rng) {
@@ -288,7 +325,7 @@ impl Engine {
     /// Drains the tasks that may leave a host, and queries coordinators where required.
     pub(crate) fn drain_one(&mut self, now: Now, host: &str) {
         self.context.connections = self.connections(now);
-        let guard = self.drain_guard();
+        let guard = self.drain_guard(now);
         let mut step = Step::new(now, &mut self.context, &self.head);
         left(&mut step, host);
         if step.tables.maintenance(host).is_some() {
@@ -329,25 +366,39 @@ impl Engine {
             self.context.count_job(job, name, 1);
         }
         if reply.decision == SlaDecision::Granted {
-            let task = self.head.task(&reply.task);
-            let host = task.and_then(|task| task.host.as_ref());
-            // The host may be back in service by now.
-            let drained = host.is_some_and(|host| self.head.maintenance(host).is_some());
-            // Check again that the task can start elsewhere: other hosts may have filled up since the SLA request.
-            let guard = self.drain_guard().zip(task.cloned());
-            self.context.connections = self.connections(now);
-            self.run_step(now, |step| {
-                if drained && guard.is_none_or(|(guard, task)| guard.hold(step, &task).is_none()) {
-                    let reason = Reason::new(Cause::Drain, DRAIN_MESSAGE);
-                    step.transition(&reply.task, ScheduleStatus::Draining, reason);
-                }
-            });
-            if !drained && let Some(task) = self.head.task(&reply.task) {
-                self.leader.updates.grant(task);
-            }
+            self.handle_sla_grant(now, &reply.task);
         }
         if std::mem::take(&mut self.leader.coordination.starved) {
             self.drain_all(now);
+        }
+    }
+
+    fn handle_sla_grant(&mut self, now: Now, id: &TaskId) {
+        let Some(task) = self.head.task(id).cloned() else {
+            return;
+        };
+        // The host may be back in service by now.
+        let Some(host) = task
+            .host
+            .as_ref()
+            .filter(|it| self.head.maintenance(it).is_some())
+        else {
+            return self.leader.updates.grant(&task);
+        };
+        // Check again that the task can start elsewhere: other hosts may have filled up since the SLA request.
+        let (guard, mut is_moving) = (self.drain_guard(now), false);
+        self.context.connections = self.connections(now);
+        self.run_step(now, |step| {
+            if guard
+                .as_ref()
+                .is_none_or(|it| it.hold(step, &task).is_none())
+            {
+                is_moving = !evict(step, &task, guard.as_ref());
+            }
+        });
+        if is_moving {
+            let host = host.to_string();
+            self.leader.timers.set(now.mono, Timer::Drain { host });
         }
     }
 

@@ -1,6 +1,7 @@
 //! The life of a host: joining, reports, maintenance and removal.
 
 pub(crate) mod drain_guard;
+pub(crate) mod drain_overlap;
 pub(crate) mod failing;
 pub(crate) mod framework;
 pub(crate) mod invitations;

@@ -13,6 +13,7 @@ mod data;
 mod deploy;
 mod disruptions;
 mod drain_guard;
+mod drain_overlap;
 mod failed_hosts;
 mod failing;
 mod fit;

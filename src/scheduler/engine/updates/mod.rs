@@ -8,7 +8,7 @@
 mod active;
 mod builds;
 mod change;
-mod overlap;
+pub(crate) mod overlap;
 mod ports;
 pub(crate) mod processes;
 mod prune;

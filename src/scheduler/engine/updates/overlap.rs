@@ -8,6 +8,8 @@
 //! With `switch`, the replacements of a batch are due together, as soon as all are ready. The old task is not killed
 //! then, but becomes a standby, and the watch starts again. In a rollback, the standby is a replacement that is ready.
 //!
+//! A [drain](crate::hosts::drain_overlap) moves a task in the same way, while its job has no active update.
+//!
 //! The role of a secondary task follows from its configuration. All state is in the tasks, so a new leader
 //! simply continues.
 
@@ -167,7 +169,7 @@ impl UpdatedJob<'_> {
     }
 }
 
-fn is_kept(task: &ScheduledTask) -> bool {
+pub(crate) fn is_kept(task: &ScheduledTask) -> bool {
     task.status != ScheduleStatus::Killing
 }
 
@@ -178,14 +180,19 @@ pub(crate) fn is_switching(tables: &Tables, job: &JobKey) -> bool {
 }
 
 /// Returns the task that is to replace an instance's current one.
-pub(super) fn replacement<'t>(
+pub(crate) fn replacement<'t>(
     tables: &'t Tables,
     job: &JobKey,
     instance: InstanceId,
 ) -> Option<&'t Arc<ScheduledTask>> {
-    let record = tables.updates().active_of(job)?;
+    let is_wanted = |task: &ScheduledTask| {
+        tables
+            .updates()
+            .active_of(job)
+            .is_none_or(|it| it.is_replacement(task))
+    };
     let mut tasks = tables.secondary_tasks_of(job, instance);
-    tasks.find(|task| is_kept(task) && record.is_replacement(task))
+    tasks.find(|task| is_kept(task) && is_wanted(task))
 }
 
 /// Whether a task has started. A partitioned one may still be serving.
@@ -206,10 +213,11 @@ pub(super) fn may_start_beside(tables: &Tables, old: &ScheduledTask, config: &Ta
 }
 
 /// Starts a replacement beside `old`, unless it has one or must stop first. Returns whether it did.
-pub(super) fn start_beside(
+pub(crate) fn start_beside(
     step: &mut Step<'_>,
     old: &ScheduledTask,
     config: &Arc<TaskConfig>,
+    cause: Cause,
 ) -> bool {
     if !may_start_beside(&step.tables, old, config) {
         return false;
@@ -218,7 +226,7 @@ pub(super) fn start_beside(
     if check_quota(step, config, 1).is_err() {
         return false;
     }
-    let reason = Reason::new(Cause::Update, "Starts beside the task that it replaces.");
+    let reason = Reason::new(cause, "Starts beside the task that it replaces.");
     let op = Op::AddSecondaryTask {
         config: Arc::clone(config),
         instance: old.instance,
@@ -230,7 +238,7 @@ pub(super) fn start_beside(
 }
 
 /// Lets the replacement of `old`, if there is one, represent the instance. Returns whether it already has a host.
-pub(super) fn hand_over(step: &mut Step<'_>, old: &ScheduledTask) -> bool {
+pub(crate) fn hand_over(step: &mut Step<'_>, old: &ScheduledTask, cause: Cause) -> bool {
     let Some(new) = replacement(&step.tables, old.job(), old.instance).cloned() else {
         return false;
     };
@@ -238,7 +246,7 @@ pub(super) fn hand_over(step: &mut Step<'_>, old: &ScheduledTask) -> bool {
     step.apply(Op::HandOver { task });
     if !new.status.is_assigned() {
         let message = "No host has room for a second task, so the previous one stops first.";
-        step.note(&new, Reason::new(Cause::Update, message));
+        step.note(&new, Reason::new(cause, message));
     }
     new.status.is_assigned()
 }

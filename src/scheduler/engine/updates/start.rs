@@ -4,6 +4,7 @@ use super::super::commands::check_size;
 use super::super::step::{Outgoing, Step};
 use super::{overlap, takeover, transition_counter};
 use crate::command::UpdateRequest;
+use crate::hosts::drain_overlap;
 use crate::jobs::per_host;
 use crate::jobs::per_host::Connections;
 use crate::tasks::readiness::ReadinessUpdate;
@@ -27,6 +28,10 @@ pub(super) fn start(
         return Err(Reply::invalid(message));
     }
     let mut diff = changes(step, request)?;
+    if !diff.is_empty() {
+        // The update would take a drain's replacement for a standby.
+        drain_overlap::cancel_all(step, job);
+    }
     if let Some(previous) = takeover::replaced_update(&step.tables, request) {
         takeover::take_over(step, &previous, &mut diff, request.instance_count, user);
     } else if diff.is_empty() {

@@ -281,7 +281,7 @@ fn apply_action(
         NextStep::StartBeside => {
             let task = step.tables.active_instance(job, instance).cloned();
             if let (Some(task), Some(next)) = (task, rolling.updater.target(instance)) {
-                overlap::start_beside(step, &task, next);
+                overlap::start_beside(step, &task, next, Cause::Update);
             }
         }
         NextStep::Kill => {
@@ -307,14 +307,14 @@ fn replace(
     if tries_overlap
         && let Some(next) = &next
         && overlap::may_be_serving(task)
-        && overlap::start_beside(step, task, next)
+        && overlap::start_beside(step, task, next, Cause::Update)
     {
         return;
     }
     if !passes_sla_check(step, rolling, record, task, effects) {
         return;
     }
-    let is_placed = overlap::hand_over(step, task);
+    let is_placed = overlap::hand_over(step, task, Cause::Update);
     // In a switch, the old task keeps running as a standby.
     if overlap::begin_watch(step, record, task) {
         return;

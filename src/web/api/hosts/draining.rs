@@ -38,6 +38,7 @@ pub(super) fn instances(
             let waits_for = match (hold, remaining(task)) {
                 (Some(DrainHold::Blocked(_)), _) => DrainWait::Blocked,
                 (Some(DrainHold::Build(_)), _) => DrainWait::Build,
+                (Some(DrainHold::Replacement), _) => DrainWait::Starting,
                 (Some(DrainHold::Probe), DrainWait::Turn) => DrainWait::Probe,
                 (_, other) => other,
             };

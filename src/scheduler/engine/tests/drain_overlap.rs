@@ -1,0 +1,117 @@
+//! A drain of a service that deploys side by side.
+
+use super::maintenance::{drain, mode};
+use super::temporary::{cluster, hosts, join};
+use super::updates::{settings, start};
+use super::world::{World, config, key, kill};
+use crate::command::Command;
+use aurora_model::{MaintenanceMode, ScheduleStatus as S, TaskState, UpdateSettings};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const WATCH: Duration = Duration::from_secs(20);
+
+/// A service on host `a`, beside the empty host `b`.
+fn deployed(overlap: bool, instances: u32) -> World {
+    let mut world = cluster(&["a"]);
+    let settings = UpdateSettings {
+        overlap,
+        ..settings(2)
+    };
+    world.started(&start(
+        config("j", |it| it.is_service = true),
+        instances,
+        settings,
+    ));
+    world.run_all();
+    wait(&mut world, WATCH);
+    assert!(world.tables().updates().active().next().is_none());
+    join(&mut world, "b");
+    world
+}
+
+fn draining(instances: u32) -> World {
+    let mut world = deployed(true, instances);
+    world.submit(&drain(&["a"], 3_600));
+    world.run_until_idle();
+    assert_eq!(replacements(&world), [S::Starting]);
+    world
+}
+
+fn wait(world: &mut World, time: Duration) {
+    world.pass(time);
+    world.run_until_idle();
+}
+
+fn replacements(world: &World) -> Vec<S> {
+    world
+        .tables()
+        .secondary_tasks(&key("j"))
+        .map(|it| it.status)
+        .collect()
+}
+
+#[test]
+fn instances_move_one_at_a_time_after_their_watch() {
+    let mut world = draining(2);
+    for left in [2, 1] {
+        wait(&mut world, Duration::from_secs(200));
+        world.run_all();
+        assert_eq!(replacements(&world), [S::Running]);
+        assert_eq!(
+            hosts(&world, "j").iter().filter(|it| *it == "a").count(),
+            left
+        );
+        wait(&mut world, WATCH);
+    }
+    assert_eq!(hosts(&world, "j"), ["b", "b"]);
+    assert_eq!(mode(&world, "a"), MaintenanceMode::Drained);
+}
+
+#[test]
+fn task_stops_first_without_overlap_if_forced_and_while_a_downgrade_is_possible() {
+    for (overlap, timeout_secs, level) in [(false, 3_600, 10), (true, 0, 10), (true, 3_600, 9)] {
+        let mut world = deployed(overlap, 1);
+        world.engine.set_level(level);
+        world.submit(&drain(&["a"], timeout_secs));
+        world.run_until_idle();
+        assert_eq!(world.statuses(&key("j")), [S::Starting, S::Killed]);
+    }
+}
+
+#[test]
+fn failing_replacement_keeps_the_old_task_until_the_drain_is_forced() {
+    let mut world = draining(1);
+    world.transition_all(TaskState::Starting, TaskState::Failed);
+    world.run_until_idle();
+    let (tables, holds) = (world.tables(), world.engine.view().drain_holds);
+    let hold = holds.of(&tables, tables.active_instance(&key("j"), 0).unwrap());
+    assert!(hold.unwrap().failure().unwrap().contains("has failed on b"));
+    world.submit(&drain(&["a"], 0));
+    world.run_all();
+    assert_eq!(hosts(&world, "j"), ["b"]);
+    assert_eq!(replacements(&world), []);
+}
+
+#[test]
+fn replacement_takes_over_if_the_old_task_ends() {
+    let mut world = draining(1);
+    world.transition_all(TaskState::Running, TaskState::Failed);
+    world.run_until_idle();
+    assert_eq!(world.statuses(&key("j")), [S::Starting, S::Failed]);
+    assert_eq!(replacements(&world), []);
+}
+
+#[test]
+fn kill_of_the_job_ends_the_replacement_too() {
+    let mut world = draining(1);
+    let restart = Command::RestartShards {
+        job: key("j"),
+        shards: BTreeSet::from([0]),
+        user: "u".into(),
+    };
+    assert!(world.submit(&restart).messages[0].contains("Wait for the drain"));
+    world.submit(&kill("j"));
+    world.run_until_idle();
+    assert_eq!(world.statuses(&key("j")), [S::Killed, S::Killed]);
+}
