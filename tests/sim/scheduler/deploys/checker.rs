@@ -35,6 +35,10 @@ pub enum Violation {
     GoodReleaseFailed,
     BadReleaseDeployed,
     NoConvergence,
+    /// A run was placed again, although a connected agent had its result.
+    RunRepeated,
+    /// A job kept failing on one host beside others that could run it.
+    FailedHostChosen,
 }
 
 #[derive(Default)]
@@ -44,6 +48,8 @@ pub struct Checker {
     pub validator: Validator,
     /// Whether the hosts can hold a replacement beside every task.
     pub has_room: bool,
+    /// The runs that have finished, with their hosts.
+    pub finished: BTreeMap<TaskId, usize>,
     /// The task that the latest handover has displaced.
     displaced: Option<TaskId>,
     /// The last task that represented each instance on a host.
@@ -73,6 +79,13 @@ impl Checker {
         for op in &ops {
             match op {
                 Op::Update(UpdateOp::Start { .. }) => self.crashes.clear(),
+                Op::Assign { task, .. } => {
+                    let ancestor = self.tables.task(task).unwrap().ancestor.as_ref();
+                    let host = ancestor.and_then(|it| self.finished.get(it));
+                    if host.is_some_and(|it| agents[*it].connected.is_some()) {
+                        return Err(Violation::RunRepeated);
+                    }
+                }
                 Op::HandOver { task } => {
                     let new = self.tables.task(task).unwrap();
                     let old = self.tables.active_instance(new.job(), new.instance);
@@ -84,6 +97,10 @@ impl Checker {
                         (ScheduleStatus::Killing, Some(Cause::Update)) => {
                             self.check_kill(&task, agents)?
                         }
+                        (
+                            ScheduleStatus::Draining | ScheduleStatus::Killing,
+                            Some(Cause::Drain),
+                        ) => self.check_move(&task, agents)?,
                         (ScheduleStatus::Failed, _) => self.count_crash(&task),
                         _ => {}
                     }
@@ -95,6 +112,7 @@ impl Checker {
                 && let task = self.tables.task(task).unwrap()
                 && task.agent.is_some()
                 && !task.is_secondary
+                && task.config.is_service
             {
                 self.placed.insert(task.instance, task.id.clone());
             }
@@ -105,8 +123,15 @@ impl Checker {
             return Err(Violation::InvalidLog);
         }
         let mut tasks = self.tables.exposed_tasks();
+        let is_moving = |task: &ScheduledTask| {
+            let old = self.tables.active_instance(task.job(), task.instance);
+            let old = old.filter(|it| !it.status.is_stopping());
+            old.and_then(|it| self.tables.maintenance(it.host.as_ref()?))
+                .is_some()
+        };
         if self.tables.updates().active().next().is_none()
-            && tasks.any(|it| it.is_secondary && it.status != ScheduleStatus::Killing)
+            && tasks
+                .any(|it| it.is_secondary && it.status != ScheduleStatus::Killing && !is_moving(it))
         {
             return Err(Violation::ReplacementLeft);
         }
@@ -119,6 +144,21 @@ impl Checker {
         if desired.is_some_and(|it| it.config == task.config) {
             *self.crashes.entry(task.instance).or_default() += 1;
         }
+    }
+
+    fn check_move(&self, victim: &ScheduledTask, agents: &[Agent]) -> Result<(), Violation> {
+        let is_up = |task: &ScheduledTask| agents.iter().any(|it| is_running(it, &task.id));
+        let is_cancelled = victim.is_secondary && self.displaced.as_ref() != Some(&victim.id);
+        if is_cancelled
+            || !self.has_room
+            || victim.status != ScheduleStatus::Running
+            || !is_up(victim)
+        {
+            return Ok(());
+        }
+        let successor = self.tables.active_instance(victim.job(), victim.instance);
+        let has_moved = successor.is_some_and(|it| it.id != victim.id && is_up(it));
+        has_moved.then_some(()).ok_or(Violation::StoppedBeforeStart)
     }
 
     fn check_kill(&self, victim: &ScheduledTask, agents: &[Agent]) -> Result<(), Violation> {

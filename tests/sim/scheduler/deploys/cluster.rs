@@ -10,8 +10,8 @@ use aurora_base::rng::Rng;
 use aurora_engine::command::{Command, UpdateCommand, UpdateRequest};
 use aurora_engine::{Effect, Engine, EngineOptions};
 use aurora_model::{
-    AgentSession, ExposedPort, InstanceId, MilliCpus, ScheduleStatus, TaskConfig, TaskId,
-    TaskState, UpdateKey, UpdateSettings, UpdateStrategy,
+    AgentSession, ExposedPort, InstanceId, JobConfiguration, JobKey, MilliCpus, ScheduleStatus,
+    TaskConfig, TaskId, TaskState, UpdateKey, UpdateSettings, UpdateStrategy,
 };
 use aurora_protocol::driver::{DriverCommand, DriverEvent};
 use aurora_protocol::routes::RouteTable;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const TICK: Duration = Duration::from_millis(500);
-const HOSTS: usize = 4;
+pub const HOSTS: usize = 4;
 const DEADLINE_SECS: u32 = 60;
 /// A term outlasts the grace period of an unreachable agent, and often that of a new leader, but never the progress
 /// deadline.
@@ -37,6 +37,8 @@ pub enum Release {
     FailsRequests,
     /// Crashes once it has had a request.
     CrashesOnTraffic,
+    /// A run that ends with status 0.
+    Finishes,
 }
 
 /// How updates replace tasks.
@@ -62,6 +64,8 @@ pub struct Cluster {
     pub checker: Checker,
     pub has_partitions: bool,
     pub mode: Mode,
+    /// A host on which every task fails.
+    pub failing_host: Option<usize>,
     now: Now,
     engine: Engine,
     log: Vec<Vec<u8>>,
@@ -114,6 +118,7 @@ impl Cluster {
             checker: Checker::default(),
             has_partitions: false,
             mode,
+            failing_host: None,
             now: Now {
                 mono: Instant::from_nanos(1_000_000_000),
                 wall: Timestamp(1_700_000_000_000),
@@ -175,8 +180,7 @@ impl Cluster {
             message: None,
             user: "u".into(),
         });
-        self.engine.handle_command(self.now, 0, None, &command);
-        self.commit()?;
+        self.submit(&command)?;
         Ok(self
             .checker
             .tables
@@ -186,6 +190,46 @@ impl Cluster {
             .unwrap()
             .key()
             .clone())
+    }
+
+    pub fn submit(&mut self, command: &Command) -> Result<(), Violation> {
+        self.engine.handle_command(self.now, 0, None, command);
+        self.commit()
+    }
+
+    /// Turns the job into a cron job of one instance, which runs only on request.
+    pub fn schedule(&mut self) -> Result<(), Violation> {
+        (self.instances, self.config.is_service) = (1, false);
+        self.config.runtime.expose.clear();
+        self.releases
+            .insert(self.config.resources.cpus, Release::Finishes);
+        let job = JobConfiguration {
+            key: self.config.job.clone(),
+            owner: None,
+            cron_schedule: Some("0 3 1 1 *".to_owned()),
+            cron_collision_policy: Default::default(),
+            task: Arc::new(self.config.clone()),
+            instance_count: 1,
+            cron_timezone: None,
+        };
+        self.submit(&Command::ScheduleCronJob {
+            job,
+            replace: false,
+            user: "u".into(),
+        })
+    }
+
+    pub fn job(&self) -> JobKey {
+        self.config.job.clone()
+    }
+
+    pub fn host_name(&self, host: usize) -> String {
+        self.agents[host].id.as_str().to_owned()
+    }
+
+    /// Returns the host of a task that its agent has started.
+    pub fn busy_host(&self) -> Option<usize> {
+        self.processes.values().next().map(|it| it.host)
     }
 
     /// Makes one instance crash until the next version replaces it.
@@ -437,7 +481,8 @@ impl Cluster {
                 self.releases[&process.version],
                 self.agents[process.host].tasks[task].state,
             ) {
-                _ if is_broken => TaskState::Failed,
+                _ if is_broken || self.failing_host == Some(process.host) => TaskState::Failed,
+                (Release::Finishes, TaskState::Running) => TaskState::Finished,
                 (Release::CrashesLate, TaskState::Running) => TaskState::Failed,
                 (Release::NeverReady, _) => continue,
                 (_, TaskState::Starting) if has_quorum => TaskState::Running,
@@ -485,6 +530,9 @@ impl Cluster {
     fn report(&mut self, host: usize, task: &TaskId, state: TaskState) {
         if state.is_terminal() {
             self.processes.remove(task);
+        }
+        if state == TaskState::Finished {
+            self.checker.finished.insert(task.clone(), host);
         }
         let agent = &mut self.agents[host];
         let report = agent.note(task, state, self.now.wall);

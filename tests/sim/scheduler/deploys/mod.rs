@@ -8,6 +8,7 @@
 
 mod checker;
 mod cluster;
+mod hosts;
 mod traffic;
 
 use aurora_model::{UpdateKey, UpdateStatus};
