@@ -49,6 +49,7 @@ const INJECTED_BUGS: &[&str] = &[
     "learn-over-a-gap",
     "learn-without-storing",
     "defer-configurations",
+    "miss-an-election",
     "older-slot",
     "one-slot",
     "one-vote-less",
@@ -91,6 +92,7 @@ const FOCUSED: &[(fn(u64) -> Plan, &[&str])] = &[
     (Plan::of_feeding, &["count-what-others-learned"]),
     (Plan::of_forming, &["form-without-storing"]),
     (Plan::of_growth, &["count-old-members-only"]),
+    (Plan::of_handovers, &["miss-an-election"]),
     (
         Plan::of_leaders,
         &[

@@ -1,4 +1,4 @@
-//! The owners of the replicas, which form the ensemble, read and propose.
+//! The owners of the replicas, which form the ensemble, read, propose and decline terms.
 
 use crate::host::Host;
 use crate::world::{Event, World, address, trace};
@@ -47,6 +47,25 @@ impl World {
         }
     }
 
+    /// Whether the owner on this host must not lead, like a scheduler with the wrong agent key.
+    fn declines(&self, host: usize) -> bool {
+        self.plan.willing.is_some_and(|willing| willing != host)
+    }
+
+    /// Has an owner that must not lead stop campaigning once the log has a leader, and offer its own term repeatedly.
+    pub fn decline(&mut self, host: usize, boot: u64) {
+        if !self.declines(host) || boot != self.hosts[host].boot {
+            return;
+        }
+        self.after(Duration::from_millis(100), Event::Decline { host, boot });
+        self.call(host, |core, now, rng| {
+            if core.leader().is_some() {
+                core.set_warm(now, false, rng);
+                core.hand_over(now, rng);
+            }
+        });
+    }
+
     /// Requests a read.
     pub fn read(&mut self, index: usize) {
         let before = self.ledger.acknowledged();
@@ -68,7 +87,7 @@ impl World {
         let Some(process) = &self.hosts[index].process else {
             return;
         };
-        let Some(ballot) = process.leading else {
+        let Some(ballot) = process.leading.filter(|_| !self.declines(index)) else {
             return;
         };
         let proposed = self.call(index, |core, now, rng| {

@@ -23,6 +23,8 @@ pub struct Plan {
     pub faults: FaultPlan,
     /// Whether operators list different members in each attempt to form the ensemble.
     pub varies_members: bool,
+    /// The only host whose owner uses its terms, if the others decline theirs.
+    pub willing: Option<usize>,
 }
 
 /// The faults that affect individual messages.
@@ -154,12 +156,13 @@ const fn ms(count: u64) -> Duration {
 
 impl Plan {
     /// The targeted plans, by name.
-    pub const TARGETED: [(&str, fn(u64) -> Self); 8] = [
+    pub const TARGETED: [(&str, fn(u64) -> Self); 9] = [
         ("a disk", Self::of_a_disk),
         ("elections", Self::of_elections),
         ("feeding", Self::of_feeding),
         ("forming", Self::of_forming),
         ("growth", Self::of_growth),
+        ("handovers", Self::of_handovers),
         ("leaders", Self::of_leaders),
         ("lives", Self::of_lives),
         ("members", Self::of_members),
@@ -265,6 +268,20 @@ impl Plan {
         plan
     }
 
+    /// Returns a plan in which all owners but one decline their terms. The log makes progress only once that one leads,
+    /// even if it has missed the election and no later entry is written.
+    pub fn of_handovers(seed: u64) -> Self {
+        let mut plan = Self::sized(seed, [3, 3, 5][(seed % 3) as usize]);
+        plan.spares = 0;
+        plan.willing = Some((seed / 3) as usize % plan.size);
+        plan.faults.kinds = vec![Fault::PowerCut, Fault::Split];
+        plan.faults.pause = ms(700);
+        plan.load.has_floods = false;
+        plan.chaos = ms(2_000);
+        plan.rounds = 4;
+        plan
+    }
+
     /// Returns a plan with partitioned leaders and many reads.
     pub fn of_leaders(seed: u64) -> Self {
         let mut plan = Self::sized(seed, 3);
@@ -367,6 +384,7 @@ impl Plan {
                 grows_to: 0,
             },
             varies_members: false,
+            willing: None,
         }
     }
 }

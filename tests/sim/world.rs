@@ -45,6 +45,8 @@ pub enum Event {
     Timer { host: usize, boot: u64 },
     /// The owner of a replica is ready to lead.
     Warm { host: usize, boot: u64 },
+    /// The owner of a replica acts on its refusal to lead.
+    Decline { host: usize, boot: u64 },
     /// A process starts, unless one is running.
     Start { host: usize },
     /// A client acts.
@@ -234,7 +236,8 @@ impl World {
             | Event::Synced { host, .. }
             | Event::Gone { host, .. }
             | Event::Timer { host, .. }
-            | Event::Warm { host, .. } => Some(*host),
+            | Event::Warm { host, .. }
+            | Event::Decline { host, .. } => Some(*host),
             _ => None,
         };
         if let Some(host) = concerned
@@ -265,6 +268,7 @@ impl World {
             Event::Form => self.form(),
             Event::Timer { host, boot } => self.timer(host, boot),
             Event::Warm { host, boot } => self.warm(host, boot),
+            Event::Decline { host, boot } => self.decline(host, boot),
             Event::Start { host } => self.start(host),
             Event::Load => self.load(),
             Event::Fault => self.inject_fault(),
@@ -702,6 +706,7 @@ impl World {
         });
         self.cool(index);
         self.call(index, Replica::start);
+        self.decline(index, self.hosts[index].boot);
     }
 
     /// Sometimes delays the readiness of a starting replica's owner. Uses a separate RNG, so that the seed's other

@@ -23,7 +23,7 @@ pub(super) struct Acceptor {
     accepted_bytes: usize,
 }
 
-/// The reason why a prepare or write request was rejected.
+/// The reason why a prepare request, write or heartbeat was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rejection {
     /// The replica is not voting.
@@ -147,19 +147,26 @@ impl Acceptor {
             && self.accepted_bytes <= Self::WINDOW_BYTES
     }
 
-    /// Accepts `run`. Positions that are already learned, or accepted under the same ballot, are unchanged.
-    pub(super) fn write(&mut self, run: &Run) -> Result<Accepted, Rejection> {
+    /// Promises the ballot of an elected leader, whether or not this acceptor took part in the election. Returns
+    /// `Ok(true)` if the promise is new and must be made durable.
+    pub(super) fn follow(&mut self, ballot: Ballot) -> Result<bool, Rejection> {
         if self.status != Status::Voting && !injected_bug::is_on("accept-while-not-voting") {
             return Err(Rejection::Ignored(self.status));
         }
-        if run.ballot < self.promised && !injected_bug::is_on("accept-lower-ballot") {
+        if ballot < self.promised && !injected_bug::is_on("accept-lower-ballot") {
             return Err(Rejection::Reject(self.promised));
         }
-        // The classic Paxos rule, which the Mesos log omits: accepting implies promising.
-        let is_promise_raised = run.ballot > self.promised;
+        let is_new = ballot > self.promised && !injected_bug::is_on("raise-promise-unstored");
         if !injected_bug::is_on("accept-without-promise") {
-            self.promised = run.ballot;
+            self.promised = ballot;
         }
+        Ok(is_new)
+    }
+
+    /// Accepts `run`. Positions that are already learned, or accepted under the same ballot, are unchanged.
+    pub(super) fn write(&mut self, run: &Run) -> Result<Accepted, Rejection> {
+        // The classic Paxos rule, which the Mesos log omits: accepting implies promising.
+        let is_promise_raised = self.follow(run.ballot)?;
         let runs = self.unaccepted_parts(run);
         for run in &runs {
             self.put(run.clone());

@@ -5,6 +5,7 @@ use super::coordinator::{HandOver, Role};
 use super::message::Body;
 use super::replica::Replica;
 use aurora_base::clock::Instant;
+use aurora_base::injected_bug;
 use aurora_base::rng::Rng;
 use std::collections::BTreeSet;
 
@@ -105,12 +106,13 @@ impl Replica {
         }
     }
 
-    /// Handles the leader's request to take over.
+    /// Handles the leader's request to take over, which may be the first message of its term that this voter sees.
     pub(super) fn on_timeout_now(&mut self, now: Instant, ballot: Ballot, rng: &mut Rng) {
-        if ballot == self.acceptor.promised
-            && matches!(self.role, Role::Follower)
-            && self.may_campaign()
-        {
+        let promised = self.acceptor.promised;
+        if ballot > promised && injected_bug::is_on("miss-an-election") {
+            return;
+        }
+        if ballot >= promised && matches!(self.role, Role::Follower) && self.may_campaign() {
             // The leader requested this election, so skip the pre-vote.
             self.campaign(now, rng);
         }

@@ -19,8 +19,8 @@
 //! ballot, and requests the rest. A coordinator that sees a higher ballot steps down immediately.
 //!
 //! **Elections** start with a pre-vote, which a replica denies while it is in contact with a leader. A leader that
-//! loses contact with a quorum steps down. A read is served once a quorum has confirmed the leadership after the read
-//! was requested.
+//! loses contact with a quorum steps down. A voter that missed the election promises the winner's ballot at its first
+//! heartbeat or write. A read is served once a quorum has confirmed the leadership after the read was requested.
 //!
 //! **The ensemble** configuration is a log entry. Each membership change is appended on its own and needs quorums of
 //! both the old and the new members. A member that has lost its state rejoins as a new incarnation. The rules and their

@@ -38,7 +38,8 @@ pub enum Body {
         /// The initial members, cluster ID and quorum.
         configuration: Arc<Configuration>,
     },
-    /// Asserts leadership. Entries of the coordinator's ballot up to `learned` are chosen.
+    /// Asserts leadership, and raises a voter's promise. Entries of the coordinator's ballot up to `learned` are
+    /// chosen.
     Heartbeat {
         /// The coordinator's watermark.
         learned: Position,

@@ -161,7 +161,7 @@ impl Replica {
         self.follow_leader(now, run.ballot, rng);
         self.learn_up_to(now, run.ballot, learned);
         let mut records: Vec<Record> = Vec::with_capacity(runs.len() + 1);
-        if is_promise_raised && !injected_bug::is_on("raise-promise-unstored") {
+        if is_promise_raised {
             records.push(Record::Promise(run.ballot));
         }
         if !injected_bug::is_on("accept-without-storing") {
@@ -184,9 +184,16 @@ impl Replica {
         (learned, round): (Position, u64),
         rng: &mut Rng,
     ) {
-        // A non-voting replica never deposes a leader, regardless of promises made in an earlier incarnation.
-        if ballot < self.acceptor.promised && self.acceptor.status == Status::Voting {
-            return self.reject(from, ballot, Rejection::Reject(self.acceptor.promised));
+        // A leader may never write again, so a voter that missed its election promises here. Otherwise it would still
+        // obey earlier terms.
+        if !injected_bug::is_on("miss-an-election") || ballot < self.acceptor.promised {
+            match self.acceptor.follow(ballot) {
+                // DURABILITY: the response claims no promise, so it need not wait. Later votes wait for this ticket.
+                Ok(true) => self.persist(vec![Record::Promise(ballot)]),
+                // A non-voting replica never deposes a leader, regardless of promises made in an earlier incarnation.
+                Ok(false) | Err(Rejection::Ignored(_)) => {}
+                Err(rejection) => return self.reject(from, ballot, rejection),
+            }
         }
         self.follow_leader(now, ballot, rng);
         self.learn_up_to(now, ballot, learned);

@@ -8,6 +8,7 @@ mod floor;
 mod leading;
 mod member_slots;
 mod membership;
+mod missed_election;
 mod promotion;
 mod reads;
 mod rejoin;
