@@ -24,7 +24,7 @@ use aurora_engine::command::{AdminCommand, Restored};
 use aurora_engine::view::{Lifecycle, STOOD_DOWN, WRONG_KEY};
 use aurora_net::rt;
 use aurora_replog::Ballot;
-use aurora_storage::{Op, Tables};
+use aurora_storage::{Leader, Op, Tables};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -57,8 +57,8 @@ impl fmt::Debug for SaveKey {
 }
 
 impl AgentsKey {
-    /// Returns why this key must not lead a log with these tables, and the remedy.
-    fn obstacle(&self, tables: &Tables) -> Option<String> {
+    /// Returns why this key must not lead a log with these tables, and the remedy. `leader` is the current leader.
+    fn obstacle(&self, tables: &Tables, leader: Option<&Leader>) -> Option<String> {
         let stored = tables.agent_key();
         let replaces = self.replaces.as_deref();
         if stored == Some(&self.fingerprint) || replaces == Some(stored.unwrap_or(NONE)) {
@@ -66,12 +66,13 @@ impl AgentsKey {
         }
         let file = self.file.display();
         let stored_or_none = stored.unwrap_or(NONE);
+        let source = key_source(stored, leader);
         if self.save.is_some() {
             return (stored.is_some() || tables.version() > 0).then(|| {
                 format!(
                     "{file} is missing, but the agents of this log already have a key. Copy it from its previous \
-                     location, another scheduler or an agent's host (same owner as the log, mode 0640), and restart \
-                     this scheduler. If no copy exists, restart with -agent_key_replaces={stored_or_none} in \
+                     location, or from {source} (same owner as the log, mode 0640), and restart this scheduler. If no \
+                     copy exists, restart with -agent_key_replaces={stored_or_none} in \
                      /etc/aurora/scheduler.d/local.flags to generate a new key, and distribute it to all \
                      schedulers and agents"
                 )
@@ -80,14 +81,25 @@ impl AgentsKey {
         if stored.is_none() || tables.is_blank() {
             return None;
         }
-        let source = tables.leader().map_or("another scheduler", |it| &it.http);
         Some(format!(
             "{file} does not match the agents' key: they would be rejected and their tasks lost. Copy agent.key from \
-             the host of {source} (same owner as the log, mode 0640), and restart this scheduler. To replace their \
+             {source} (same owner as the log, mode 0640), and restart this scheduler. To replace their \
              key with this one, restart with -agent_key_replaces={stored_or_none} in \
              /etc/aurora/scheduler.d/local.flags and distribute the key to all schedulers and agents. If this \
              host was removed from the cluster, do neither"
         ))
+    }
+}
+
+/// Describes where the agents' key is. Only the current leader is known to have it: a former one may have restarted
+/// with another key.
+fn key_source(fingerprint: Option<&str>, leader: Option<&Leader>) -> String {
+    match (leader, fingerprint) {
+        (Some(leader), _) => format!("the host of the leader, {}", leader.http),
+        (None, Some(fingerprint)) => format!(
+            "a worker, your saved copy, or a scheduler whose /vars shows 'agent_key_fingerprint {fingerprint}'"
+        ),
+        (None, None) => "a worker or your saved copy".to_owned(),
     }
 }
 
@@ -113,12 +125,15 @@ impl KeyCheck {
         }
     }
 
-    fn set(&mut self, now: Instant, obstacle: Option<String>) {
-        if self.obstacle.as_deref() != obstacle.as_deref() {
+    /// Returns whether the obstacle has changed.
+    fn set(&mut self, now: Instant, obstacle: Option<String>) -> bool {
+        let has_changed = self.obstacle.as_deref() != obstacle.as_deref();
+        if has_changed {
             self.obstacle = obstacle.map(Into::into);
             self.since = now;
             self.logged_at = None;
         }
+        has_changed
     }
 
     fn log_obstacle(&mut self, now: Instant) {
@@ -147,6 +162,7 @@ impl<L: LogPort> Loop<L> {
 
     /// Compares the key with the log's fingerprint while this scheduler is a follower.
     pub(super) fn check_key(&mut self, now: Instant) -> Result<(), RunError> {
+        let leader = self.find_leader();
         let Some(check) = &mut self.key else {
             return Ok(());
         };
@@ -155,14 +171,13 @@ impl<L: LogPort> Loop<L> {
             return Ok(());
         };
         let had_one = check.obstacle.is_some();
-        check.set(now, check.key.obstacle(tables));
+        self.stale |= check.set(now, check.key.obstacle(tables, leader.as_deref()));
         if now.since(check.since) >= timeouts::KEY_PROBLEM_LOG_DELAY {
             check.log_obstacle(now);
         }
         let has_one = check.obstacle.is_some();
         if has_one != had_one {
             self.log.stand_aside(has_one);
-            self.stale = true;
         }
         match check.declined {
             Some((ballot, _)) if !has_one => {
@@ -189,7 +204,7 @@ impl<L: LogPort> Loop<L> {
         };
         let now = clock::now();
         let tables = self.engine.followed();
-        let mut obstacle = tables.and_then(|tables| check.key.obstacle(tables));
+        let mut obstacle = tables.and_then(|tables| check.key.obstacle(tables, None));
         if obstacle.is_none()
             && let Some(SaveKey(save)) = &check.key.save
         {

@@ -236,7 +236,7 @@ impl<L: LogPort> Loop<L> {
     }
 
     /// Returns the leader recorded in the tables, if the log presumes it alive.
-    fn find_leader(&self) -> Option<Arc<Leader>> {
+    pub(super) fn find_leader(&self) -> Option<Arc<Leader>> {
         let round = self.log.leader().filter(|_| self.stood_down.is_none())?;
         let leader = self.engine.followed()?.leader()?;
         (leader.term == round).then(|| Arc::clone(leader))

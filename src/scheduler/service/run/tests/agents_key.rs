@@ -81,11 +81,7 @@ fn scheduler_with_wrong_key_abstains_and_reports_the_remedy() {
         assert!(bench.stands_aside.load(Ordering::Relaxed));
         let view = bench.handle.view();
         let obstacle = view.obstacle.as_deref().unwrap();
-        for part in [
-            "/keys/agent.key",
-            "the host of one:8081",
-            "-agent_key_replaces=a",
-        ] {
+        for part in ["/keys/agent.key", "-agent_key_replaces=a"] {
             assert!(obstacle.contains(part), "{obstacle}");
         }
         assert!(view.replica.starts_with("VOTING, but"));
@@ -101,6 +97,36 @@ fn scheduler_with_wrong_key_abstains_and_reports_the_remedy() {
         assert!(bench.terms.is_empty() && bench.appended.is_empty());
         assert_eq!(bench.handle.view().lifecycle, Lifecycle::StoragePrepared);
     });
+}
+
+#[test]
+fn remedy_names_a_host_only_while_it_leads() {
+    let missing = AgentsKey {
+        save: Some(SaveKey(Arc::new(|| Ok(())))),
+        ..key("b", None)
+    };
+    for key in [key("b", None), missing] {
+        rt::block_on(async {
+            let bench = replayed(key, vec![begun_with("a")]).await;
+            // The last leader had term 5, and may have restarted with another key. The winner of term 6 has declined.
+            for (leader, is_named) in [(None, false), (Some(5), true), (Some(6), false)] {
+                let others = Others {
+                    leader,
+                    ..Others::default()
+                };
+                *bench.others.lock().unwrap() = Some(others);
+                let voting = LogEvent::Status(ReplicaStatus::Voting);
+                bench.log.send(voting).await.unwrap();
+                until(&bench.handle, |view| {
+                    view.obstacle.as_deref().is_some_and(|it| {
+                        it.contains("one:8081") == is_named
+                            && it.contains("agent_key_fingerprint a") != is_named
+                    })
+                })
+                .await;
+            }
+        });
+    }
 }
 
 #[test]
