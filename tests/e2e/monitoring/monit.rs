@@ -3,7 +3,7 @@
 
 use aurora_harness::job::{call, create, kill as kill_job, tasks};
 use aurora_harness::world::{AURORA, World, kill_all_below, now, text, wait};
-use aurora_testkit::{repository, require_program, require_root, skip};
+use aurora_testkit::{repository, require_program, require_root, skip, temp_dir};
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use std::fs;
@@ -222,6 +222,22 @@ fn setup_delivers_alerts_and_keeps_existing_configuration() {
     let output = Command::new("unshare")
         .args(["--net", "--mount-proc", "--pid", "--kill-child", "sh"])
         .arg("tests/e2e/monitoring/setup_monit.sh")
+        .current_dir(repository())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+}
+
+#[test]
+fn init_script_stops_a_hung_daemon_and_reports_no_false_status() {
+    if !require_root() {
+        return;
+    }
+    let directory = temp_dir("init-functions");
+    let output = Command::new("unshare")
+        .args(["--mount-proc", "--pid", "--kill-child", "sh"])
+        .arg("tests/e2e/monitoring/init_functions.sh")
+        .arg(directory.path())
         .current_dir(repository())
         .output()
         .unwrap();
