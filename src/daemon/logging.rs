@@ -15,8 +15,10 @@ use log::{Level, LevelFilter, Log, Metadata, Record};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd;
 use simple_logger::SimpleLogger;
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt::Write as _;
 use std::os::fd::{AsFd, OwnedFd};
+use std::panic::PanicHookInfo;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -167,10 +169,25 @@ fn divert_stderr() -> std::io::Result<()> {
     let (reader, writer) = unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC)?;
     unistd::dup2_stderr(&writer)?;
     drop(writer);
+    let direct = real.try_clone()?;
+    std::panic::set_hook(Box::new(move |panic| report_panic(&direct, panic)));
     std::thread::Builder::new()
         .name("stderr".to_owned())
         .spawn(move || drain(&reader, &real))?;
     Ok(())
+}
+
+/// Writes a panic to the real stderr. A release build aborts next, so nothing would drain it from the pipe.
+fn report_panic(real: &OwnedFd, panic: &PanicHookInfo<'_>) {
+    flush();
+    let thread = std::thread::current();
+    let name = thread.name().unwrap_or("<unnamed>");
+    let mut text = one_line(&format!("thread '{name}' {panic}"), false) + "\n";
+    let backtrace = Backtrace::capture();
+    if backtrace.status() == BacktraceStatus::Captured {
+        write!(text, "{backtrace}").unwrap_or_default();
+    }
+    write_some(real, text.as_bytes());
 }
 
 fn drain(reader: &OwnedFd, real: &OwnedFd) {
@@ -298,6 +315,25 @@ mod tests {
             "a\\x0d\\x85b\\x2028c\\x202ed"
         );
         assert_eq!(one_line("part", true), "part (message incomplete)");
+    }
+
+    #[test]
+    fn panic_reaches_stderr_without_the_pipe() {
+        const IS_CHILD: &str = "AURORA_TEST_PANIC";
+        if std::env::var_os(IS_CHILD).is_some() {
+            start(LevelFilter::Info).unwrap();
+            // As after an abort, nothing that is written to file descriptor 2 is passed on.
+            unistd::dup2_stderr(std::fs::File::create("/dev/null").unwrap()).unwrap();
+            panic!("the cause");
+        }
+        let output = std::process::Command::new(std::env::current_exe().unwrap())
+            .args(["panic_reaches_stderr_without_the_pipe", "--nocapture"])
+            .env(IS_CHILD, "1")
+            .output()
+            .unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(stderr.contains("panicked at"), "{stderr}");
+        assert!(stderr.contains("the cause"), "{stderr}");
     }
 
     #[test]

@@ -126,6 +126,7 @@ impl Operator for Stop {
 
     // Exits immediately, without running any shutdown hooks.
     fn abort(&self) {
+        logging::flush();
         std::process::exit(i32::from(exit::OK));
     }
 }

@@ -29,6 +29,10 @@ pub(crate) const HANDOVER: Duration = Duration::from_secs(2);
 pub(crate) const ROUTES_CHEAP_BUILD: Duration = Duration::from_millis(5);
 /// Maximum delay of a table. A stopping task does not wait much longer for it.
 pub(crate) const ROUTES_DELAY_MAX: Duration = Duration::from_millis(200);
+/// The period of the log messages about lost tasks, load and slow writes.
+pub(crate) const LOG_SUMMARY_PERIOD: Duration = Duration::from_secs(60);
+/// A write to the replicated log that takes this long is logged.
+pub(crate) const SLOW_APPEND: Duration = Duration::from_millis(200);
 /// Delay before the metrics are first computed.
 pub(crate) const FIRST_METRICS_DELAY: Duration = Duration::from_secs(2);
 

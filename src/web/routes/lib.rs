@@ -21,6 +21,7 @@ mod metrics;
 mod operate;
 mod probe;
 mod routes;
+mod server_errors;
 #[cfg(test)]
 mod share_tests;
 mod startup;

@@ -179,12 +179,15 @@ pub(super) static ROUTES: &[Route] = routes! {
 pub(super) fn router(app: Shared) -> Server<Shared> {
     let mut server = tide::with_state(app);
     for route in ROUTES {
-        let (guard, endpoint) = (route.guard, (route.endpoint)());
+        let (pattern, guard, endpoint) = (route.pattern, route.guard, (route.endpoint)());
         let guarded = move |request: Request<Shared>| {
             let endpoint = Arc::clone(&endpoint);
-            async move { access::guard(request, guard, &*endpoint).await }
+            async move {
+                let result = access::guard(request, guard, &*endpoint).await;
+                Ok(super::server_errors::log_route_error(pattern, result))
+            }
         };
-        server.at(route.pattern).method(route.method, guarded);
+        server.at(pattern).method(route.method, guarded);
     }
     server
 }

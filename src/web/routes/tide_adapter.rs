@@ -3,7 +3,7 @@
 use super::forward::{self, Follower};
 use super::metrics::LeaderMetrics;
 use super::routes::{self, Place};
-use super::{gzip, probe, vars};
+use super::{gzip, probe, server_errors, vars};
 use crate::timeouts;
 use aurora_access::{Caller, Claim, Forwarded};
 use aurora_base::address::HostPort;
@@ -281,11 +281,14 @@ impl Handler for TideAdapter {
         }
         // ORDER: before forwarding, so that the leader sees the client and not the proxy.
         self.app.config.trusted_proxies.resolve(&mut request);
-        match self.follower.as_ref().filter(|it| it.accepts(&request)) {
+        let subject = server_errors::Subject::of(&request);
+        let outcome = match self.follower.as_ref().filter(|it| it.accepts(&request)) {
             // Boxed, so that the fibers of other connections stay small.
             Some(follower) => Box::pin(follower.forward(self, request)).await,
             None => self.route(request, None).await,
-        }
+        };
+        subject.log_if_failed(&outcome);
+        outcome
     }
 
     fn normalize(&self, target: String) -> String {

@@ -8,6 +8,8 @@ use std::time::Duration;
 pub(crate) const STARTUP_DRAIN: Duration = Duration::from_millis(500);
 /// Interval between metric samples.
 pub(crate) const METRICS_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum interval between log messages about responses with status 500.
+pub(crate) const SERVER_ERROR_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 // Forwarding to the leader
 

@@ -7,3 +7,4 @@ pub(crate) mod metrics;
 pub(crate) mod monit;
 pub(crate) mod ntfy;
 pub(crate) mod statistics;
+pub(crate) mod triage;

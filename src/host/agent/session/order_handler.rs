@@ -82,10 +82,13 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
                 self.runner.set_housekeeping(inputs);
                 Ok(())
             }
-            Order::Kill { task } => match self.runner.kill(&task).await {
-                Ok(()) => Ok(()),
-                Err(unknown) => self.report_lost(&task, &unknown.to_string()).await,
-            },
+            Order::Kill { task } => {
+                log::info!("task {task}: received the order to kill it");
+                match self.runner.kill(&task).await {
+                    Ok(()) => Ok(()),
+                    Err(unknown) => self.report_lost(&task, &unknown.to_string()).await,
+                }
+            }
             Order::Launch { order, session } => self.launch(*order, session).await,
             Order::Reconcile { tasks } => self.reconcile(&tasks).await,
             Order::ReportUsage => {
@@ -184,6 +187,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
             );
             return Ok(());
         }
+        log::info!("task {task}: received the order to launch it");
         let launched = self.runner.launch(order).await;
         self.ledger.lock().handle_tasks_changed();
         match launched {

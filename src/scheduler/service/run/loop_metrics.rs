@@ -3,6 +3,7 @@
 //! The engine has no clock of its own, so it is measured from outside.
 
 use super::Loop;
+use super::load::Load;
 use crate::port::LogPort;
 use aurora_base::clock::{self, Instant, Timestamp};
 use aurora_base::stats::{self, Counter, RequestTimer, Sliding};
@@ -18,6 +19,7 @@ pub(super) enum Kind {
 #[derive(Debug)]
 pub(super) struct LoopMetrics {
     began: Instant,
+    load: Load,
     attempt: Sliding,
     assign: Sliding,
     change: Sliding,
@@ -44,6 +46,7 @@ impl Default for LoopMetrics {
         let nanos = |name| registry.sliding(name, "nanos");
         Self {
             began: clock::now(),
+            load: Load::new(clock::now()),
             attempt: nanos("task_schedule_attempt"),
             assign: nanos("assigner_maybe_assign"),
             change: nanos("mem_storage_write_operation"),
@@ -67,13 +70,25 @@ impl Default for LoopMetrics {
 
 impl LoopMetrics {
     /// Records the processing time of an input, measured from `start`.
-    pub(super) fn taken(&self, kind: Kind, start: Instant) {
+    pub(super) fn taken(&mut self, kind: Kind, start: Instant) {
         let took = clock::now().since(start);
         self.change.record_nanos(took);
         match kind {
-            Kind::Change => {}
-            Kind::Offer => self.offers.record_nanos(took),
-            Kind::StatusUpdate => self.status_updates.record_nanos(took),
+            Kind::Change => self.load.changes += took,
+            Kind::Offer => {
+                self.offers.record_nanos(took);
+                self.load.offers += took;
+            }
+            Kind::StatusUpdate => {
+                self.status_updates.record_nanos(took);
+                self.load.status_updates += took;
+            }
+        }
+    }
+
+    pub(super) fn log_load(&mut self, now: Instant) {
+        if let Some(line) = self.load.summarize(now) {
+            log::info!("{line}");
         }
     }
 
@@ -128,6 +143,7 @@ impl<L: LogPort> Loop<L> {
         self.engine.handle_timeout(now);
         let after = count(self);
         let took = clock::now().since(now.mono);
+        self.metrics.load.due_work += took;
         if let Ok(attempts @ 1..) = u32::try_from(after.0 - before.0) {
             for _ in 0..attempts {
                 self.metrics.attempt.record_nanos(took / attempts);

@@ -10,6 +10,7 @@
 //! - `leading` starts, limits and hands over terms, and tracks the current leader.
 //! - `reads` confirms reads with a quorum, `publish` builds the view, and `reclaim` frees old views.
 //! - `routing` publishes readiness and sends route tables.
+//! - `lost_tasks`, `load` and `latency` write the log messages that explain the metrics.
 
 mod agents_key;
 mod decode_ahead;
@@ -17,7 +18,9 @@ mod feature_level;
 mod inputs;
 mod latency;
 mod leading;
+mod load;
 mod loop_metrics;
+mod lost_tasks;
 mod publish;
 mod reads;
 mod reclaim;
@@ -49,6 +52,7 @@ use inputs::{Input, Inputs};
 use latency::Latency;
 use leading::Term;
 use loop_metrics::{Kind, LoopMetrics};
+use lost_tasks::LostTasks;
 pub use publish::SettingsFollower;
 use reads::Reads;
 use reclaim::Reclaimer;
@@ -214,6 +218,7 @@ fn start_on<L: LogPort>(
         replies: BTreeMap::new(),
         latency: Latency::default(),
         metrics: LoopMetrics::default(),
+        lost_tasks: LostTasks::default(),
         changes: Vec::new(),
         interner: Interner::default(),
         reclaimer: Reclaimer::default(),
@@ -266,6 +271,7 @@ struct Loop<L> {
     replies: BTreeMap<u64, Sender<Result<Reply, SubmitError>>>,
     latency: Latency,
     metrics: LoopMetrics,
+    lost_tasks: LostTasks,
     /// Task changes that the log has learned in this turn.
     changes: Vec<TaskChange>,
     interner: Interner,
@@ -293,6 +299,7 @@ impl<L: LogPort> Loop<L> {
         self.publish();
         let result = self.run_until_shutdown().await;
         self.handle.set_ready(false);
+        self.log_unlisted_losses(Instant::NEVER);
         self.hand_over_on_shutdown().await;
         if self.term.take().is_some() {
             self.driver.step_down();
@@ -477,7 +484,9 @@ impl<L: LogPort> Loop<L> {
                 payload,
                 ..
             } => {
-                self.latency.learned(clock::now(), ticket);
+                if let Some(line) = self.latency.learned(clock::now(), ticket) {
+                    log::info!("{line}");
+                }
                 if ticket.is_none() {
                     self.metrics.read(payload.len());
                 }
@@ -546,12 +555,14 @@ impl<L: LogPort> Loop<L> {
         self.follow_keys();
         self.check_key(now.mono)?;
         self.follow_address(now);
+        self.log_unlisted_losses(now.mono);
+        self.metrics.log_load(now.mono);
         self.run_due_work(now);
         self.engine.seal();
         // ORDER: a task leaves the routes before its kill order is sent.
         self.send_routes();
         while let Some(effect) = self.engine.poll_effect() {
-            self.execute(effect)?;
+            self.execute(now.mono, effect)?;
         }
         self.publish_readiness();
         self.handle
@@ -571,7 +582,13 @@ impl<L: LogPort> Loop<L> {
         Ok(())
     }
 
-    fn execute(&mut self, effect: Effect) -> Result<(), RunError> {
+    fn log_unlisted_losses(&mut self, now: Instant) {
+        if let Some(line) = self.lost_tasks.summarize(now) {
+            log::warn!("{line}");
+        }
+    }
+
+    fn execute(&mut self, now: Instant, effect: Effect) -> Result<(), RunError> {
         match effect {
             Effect::Append { ticket, entry } => {
                 if let Some(ballot) = self.ballot() {
@@ -584,8 +601,14 @@ impl<L: LogPort> Loop<L> {
                 }
             }
             Effect::QueryCoordinator(query) => self.query_coordinator(*query),
-            Effect::Changed(change) if change.is_temporary() => {}
-            Effect::Changed(change) => self.changes.push(change),
+            Effect::Changed(change) => {
+                if let Some(line) = self.lost_tasks.record(now, &change) {
+                    log::warn!("{line}");
+                }
+                if !change.is_temporary() {
+                    self.changes.push(change);
+                }
+            }
             Effect::Driver(command) => self.driver.command(command),
             Effect::Publish(tables) => self.publish_tables(tables),
             Effect::Reply { token, result } => {
