@@ -12,17 +12,26 @@ use std::path::Path;
 
 /// Socket path of the packaged scheduler.
 pub(crate) const SOCKET: &str = "/run/aurora/scheduler.sock";
-/// Exists if the scheduler's package is installed.
 const STARTUP_SCRIPT: &str = "/usr/bin/aurora-scheduler-startup";
+
+/// Returns whether the scheduler's package is installed on this host.
+pub(crate) fn is_installed() -> bool {
+    Path::new(STARTUP_SCRIPT).exists()
+}
 
 /// Returns whether a scheduler is installed on this host, or a manually started one may be using the default port.
 pub(crate) fn has_scheduler() -> bool {
-    Path::new(STARTUP_SCRIPT).exists() || is_open(&(Ipv4Addr::LOCALHOST, 8081).into())
+    is_installed() || is_open(&(Ipv4Addr::LOCALHOST, 8081).into())
+}
+
+/// Returns whether `url` and `socket` lead to the scheduler that the package has installed on this host.
+pub(crate) fn is_packaged(url: &str, socket: &Path) -> bool {
+    socket == Path::new(SOCKET) && is_installed() && is_local(url)
 }
 
 /// Like [`has_scheduler`], but a listener of another user does not count.
 pub(crate) fn has_trusted_scheduler(url: &str) -> bool {
-    Path::new(STARTUP_SCRIPT).exists() || check_port(url, Path::new(SOCKET)).is_ok()
+    is_installed() || check_port(url, Path::new(SOCKET)).is_ok()
 }
 
 fn is_open(address: &SocketAddr) -> bool {
@@ -35,7 +44,7 @@ pub(crate) fn is_configured(socket: &Path) -> bool {
         Ok(file) => file.file_type().is_socket(),
         Err(_) => {
             socket != Path::new(SOCKET)
-                || Path::new(STARTUP_SCRIPT).exists()
+                || is_installed()
                 || socket.parent().is_some_and(Path::exists)
         }
     }

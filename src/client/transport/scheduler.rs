@@ -138,6 +138,11 @@ pub trait Transport {
         None
     }
 
+    /// Returns whether one of the schedulers is the one that the package has installed on this host.
+    fn has_packaged_scheduler(&self) -> bool {
+        false
+    }
+
     /// Sends a GET request once. `path` has no leading slash.
     ///
     /// # Errors
@@ -537,6 +542,13 @@ impl Scheduler {
                 description,
                 action: "waiting for it to become available",
                 limit: timeouts::CALL_RETRY,
+            }
+        } else if self.transport.has_packaged_scheduler() {
+            TransientError {
+                description,
+                action: "this host's scheduler is restarting, as during an upgrade, or it is stopped. \
+                       If this lasts, run 'sudo aurora doctor'. Waiting for it",
+                limit: timeouts::FIRST_CONTACT,
             }
         } else {
             TransientError {

@@ -119,6 +119,12 @@ impl Transport for ZooKeeperTransport {
         self.found.as_ref()?.last_url()
     }
 
+    fn has_packaged_scheduler(&self) -> bool {
+        self.found
+            .as_ref()
+            .is_some_and(|it| it.has_packaged_scheduler())
+    }
+
     fn read_page(&mut self, path: &str) -> Result<Vec<u8>, TransportError> {
         self.with_leader(|found| found.read_page(path))
     }

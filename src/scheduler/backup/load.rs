@@ -1,6 +1,7 @@
 //! Loads and verifies a backup file.
 
 use crate::{Archive, FilesByJob, needed_files};
+use aurora_base::advice;
 use aurora_storage::backup::{Backup, BackupError, BackupSummary, Decoder, Header};
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -31,7 +32,7 @@ pub enum LoadError {
         path: PathBuf,
     },
     /// A file system operation failed.
-    #[error("Failed to read backup {path}: {cause}", path = path.display())]
+    #[error("Failed to read backup {path}: {}", advice::explain_read(path, cause), path = path.display())]
     Io {
         /// The file.
         path: PathBuf,

@@ -278,7 +278,9 @@ fn diagnose(uri: &str, error: &TransportError) -> Problem {
             let mut down = daemons::down(daemons::SCHEDULER, &format!("{shown}: {detail}"));
             let remedy = down.remedy.get_or_insert_default();
             remedy.push_str(" If it runs on another port, correct its address in clusters.json.");
-            remedy.push_str(" If it is not installed, install the package aurora.");
+            if !local::is_installed() {
+                remedy.push_str(" If it is not installed, install the package aurora.");
+            }
             down
         }
         TransportError::Unavailable(_) => critical(

@@ -388,6 +388,15 @@ impl Transport for HttpTransport {
         self.last_url.as_deref()
     }
 
+    fn has_packaged_scheduler(&self) -> bool {
+        let socket = &self.settings.scheduler_socket;
+        self.tunnel.is_none()
+            && self
+                .endpoints
+                .iter()
+                .any(|it| local::is_packaged(it, socket))
+    }
+
     fn read_page(&mut self, path: &str) -> Result<Vec<u8>, TransportError> {
         let message = HttpRequest::repeatable(path, JSON, Method::Get);
         Ok(self.send(&message)?.body)

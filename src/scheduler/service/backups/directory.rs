@@ -340,15 +340,31 @@ impl BackupDirectory {
         load(&self.dir.join(id))
     }
 
+    /// Returns an error for each backup that this user may not read, such as one that root has copied here.
+    pub(super) fn denials(&self) -> Vec<LoadError> {
+        let names = self.names().unwrap_or_default();
+        let backups = names.iter().filter(|name| name.starts_with(PREFIX));
+        backups.filter_map(|name| self.denial(name)).collect()
+    }
+
+    fn denial(&self, name: &str) -> Option<LoadError> {
+        let path = self.dir.join(name);
+        let cause = File::open(&path).err()?;
+        (cause.kind() == io::ErrorKind::PermissionDenied).then_some(LoadError::Io { path, cause })
+    }
+
     /// Returns the newest intact backup and the number of newer corrupt ones.
     ///
     /// # Errors
     ///
-    /// Fails if the directory cannot be read.
+    /// Fails if the directory cannot be read, or a backup that may be the newest intact one.
     pub fn newest_good(&self) -> io::Result<(Option<(String, Header)>, usize)> {
         let backups = self.by_age(self.names()?);
         let mut bad = 0;
         for (_, name) in backups.into_iter().rev() {
+            if let Some(error) = self.denial(&name) {
+                return Err(io::Error::other(error));
+            }
             match summarize(&self.dir.join(&name)) {
                 Ok(summary) if summary.is_loadable() => {
                     return Ok((Some((name, summary.header)), bad));

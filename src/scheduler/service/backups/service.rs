@@ -218,19 +218,23 @@ impl Backups {
             return Vec::new();
         };
         let jobs = aurora_backup::by_job(bundles.fetch_all(staged).await);
-        let summary = (!jobs.is_empty()).then(|| {
-            format!(
-                "The backup is missing files of {} job(s), in their current or an earlier version. Copy a newer \
-                 backup into {} as well, or run aurora deploy for these jobs after the restore:",
-                jobs.len(),
-                self.dir().display()
-            )
-        });
-        let line = |(job, files)| format!("{job}: {files}");
-        summary
-            .into_iter()
-            .chain(jobs.into_iter().map(line))
-            .collect()
+        if jobs.is_empty() {
+            return Vec::new();
+        }
+        let mut lines = vec![format!(
+            "The backup is missing files of {} job(s), in their current or an earlier version. Copy a newer \
+             backup into {} as well, or run aurora deploy for these jobs after the restore:",
+            jobs.len(),
+            self.dir().display()
+        )];
+        lines.extend(
+            jobs.into_iter()
+                .map(|(job, files)| format!("{job}: {files}")),
+        );
+        let directory = self.options.directory.clone();
+        let denials = rt::unblock(move || directory.denials()).await;
+        lines.extend(denials.iter().map(LoadError::to_string));
+        lines
     }
 
     /// Copies the staged backup's bundles to a quorum. Imports them again first, since they may have been

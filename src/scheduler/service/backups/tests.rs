@@ -9,6 +9,7 @@ use aurora_storage::backup::BackupError;
 use aurora_storage::{Op, Tables, TaskQuery};
 use aurora_testkit::{TempDir, temp_dir};
 use jiff::tz::TimeZone;
+use nix::unistd::{Uid, setfsuid};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -285,4 +286,25 @@ fn staging_errors_match_upstream() {
         assert!(matches!(cause, BackupError::Corrupt { .. }), "{cause}");
         assert!(backups.staged().is_err());
     });
+}
+
+#[test]
+fn unreadable_backup_is_not_called_corrupt() {
+    if !aurora_testkit::require_root() {
+        return;
+    }
+    let scratch = Scratch::new();
+    let directory = scratch.directory(9);
+    let path = directory.save(tables(&["a"]), "main", Timestamp(0));
+    for dir in [&directory.dir, &scratch.0.path().join("some")] {
+        fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    fs::set_permissions(path.unwrap(), fs::Permissions::from_mode(0o600)).unwrap();
+    // This changes only the current thread.
+    let root = setfsuid(Uid::from_raw(65_534));
+    let (newest, denials) = (directory.newest_good(), directory.denials());
+    setfsuid(root);
+    let error = newest.unwrap_err().to_string();
+    assert!(error.contains("needs read access"), "{error}");
+    assert_eq!(denials.len(), 1);
 }
