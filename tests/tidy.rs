@@ -260,6 +260,45 @@ fn top_level_has_only_expected_entries() {
     }
 }
 
+/// Only a log other than that of the packaged scheduler needs `--path`.
+#[test]
+fn one_command_initializes_the_log() {
+    let pattern = r"(\S+ )?(\S+ )?\S+[- ]log initialize( --path=\S+)?";
+    let command = regex_lite::Regex::new(pattern).unwrap();
+    let usual =
+        regex_lite::Regex::new(r#"(sudo|by|example =) "?aurora-log initialize$|--path="#).unwrap();
+    let mut paths =
+        Vec::from(["README.md", "debian", "packaging", "src"].map(|it| root().join(it)));
+    let mut wrong = Vec::new();
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(fs::read_dir(path).unwrap().map(|it| it.unwrap().path()));
+            continue;
+        }
+        let name = path.strip_prefix(root()).unwrap().to_str().unwrap();
+        // commands.md is generated from the help.
+        if is_test(name) || name.ends_with("changelog") || name.ends_with("commands.md") {
+            continue;
+        }
+        let text = String::from_utf8_lossy(&fs::read(&path).unwrap()).replace("\\-", "-");
+        let lines = code(&text.replace("\\\n", "")).into_iter();
+        for (_, line) in lines.filter(|it| it.1.contains("log initialize")) {
+            let line = line.split_whitespace().collect::<Vec<_>>().join(" ");
+            for found in command.find_iter(&line).map(|it| it.as_str()) {
+                let variants = ["-u aurora", "mesos-log", "--path=/var/lib/aurora"];
+                if !usual.is_match(found) || variants.iter().any(|it| found.contains(it)) {
+                    wrong.push(format!("{name}: {found}"));
+                }
+            }
+        }
+    }
+    assert!(
+        wrong.is_empty(),
+        "write 'sudo aurora-log initialize':\n{}",
+        wrong.join("\n")
+    );
+}
+
 #[test]
 fn module_names_are_specific() {
     for (file, _) in rust_files("src") {

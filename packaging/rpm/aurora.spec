@@ -168,7 +168,7 @@ if [ "$1" = 1 ] && has_no_log; then
 The Aurora scheduler's replicated log is not initialized. To create a new cluster on this host
 (not to rejoin an existing one), run:
 
-    sudo -u aurora aurora-log initialize --path=/var/lib/aurora/scheduler/db
+    sudo aurora-log initialize
     sudo systemctl enable --now aurora-scheduler aurora-agent
 
 To add this host to an existing cluster instead, run "sudo aurora host invite" on one of its

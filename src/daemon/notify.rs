@@ -352,7 +352,7 @@ mod tests {
             &handle(Lifecycle::StoragePrepared, "EMPTY", None),
             None,
         );
-        let command = "sudo aurora-log initialize --path=/var/lib/aurora/scheduler/db and start";
+        let command = "run 'sudo aurora-log initialize' (without the packages";
         assert!(reported[0].starts_with("READY=1\nSTATUS=Waiting: Replica in EMPTY status"));
         assert!(reported[0].contains(command), "{reported:?}");
     }

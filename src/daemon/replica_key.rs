@@ -81,10 +81,10 @@ pub(crate) fn load(
         // The file exists, and the error describes the problem.
         Err(error) if file.exists() => Err(Failure::new(error)),
         Err(error) if has_peers || flag.is_some() => Err(Failure::new(format!(
-            "{error}; all schedulers of an ensemble share their keys. On the first one, aurora-log initialize \
-             generates them. On every other one, copy {REPLICA_KEY} and {AGENT_KEY} from there to {} (mode 0640, same \
-             owner as the log) and start again; run aurora-log initialize here only if the whole ensemble is new, and \
-             only after copying the keys",
+            "{error}; all schedulers of an ensemble share their keys. On the first one, they are generated \
+             by aurora-log initialize. On every other one, copy {REPLICA_KEY} and {AGENT_KEY} from there to {} (mode \
+             0640, same owner as the log) and start again; run 'sudo aurora-log initialize' here only if the whole \
+             ensemble is new, and only after copying the keys",
             file.parent().unwrap_or(Path::new(".")).display()
         ))),
         Err(_) => Ok(None),

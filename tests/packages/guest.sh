@@ -53,7 +53,7 @@ enabled() { systemctl is-enabled aurora-scheduler aurora-agent | grep -vq disabl
 check "$family: both are enabled" enabled
 says_command() {
     property aurora-scheduler StatusText |
-        grep -q 'EMPTY status.*run: sudo aurora-log initialize --path=/var/lib/aurora/scheduler/db'
+        grep -q "EMPTY status.*run 'sudo aurora-log initialize'"
 }
 check "$family: its status names the command" until_ok 60 says_command
 check "$family: it is healthy" until_ok 60 answers /health 200

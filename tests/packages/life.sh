@@ -163,8 +163,7 @@ not_ready() {
 check "$family: its API reports that storage is not ready" not_ready
 empty_log() {
     grep -q 'Replica in EMPTY status' "$root/var/log/aurora/aurora-scheduler.log" &&
-        grep -q 'aurora-log initialize --path=/var/lib/aurora/scheduler/db' \
-            "$root/var/log/aurora/aurora-scheduler.log"
+        grep -q "run 'sudo aurora-log initialize'" "$root/var/log/aurora/aurora-scheduler.log"
 }
 check "$family: its log names the command" until_ok 10 empty_log
 
@@ -181,8 +180,7 @@ if [ "$family" = deb ]; then
         as_aurora mesos-log initialize --path=/var/lib/aurora/scheduler/db
     must "deb: start as documented" init aurora-scheduler start
 else
-    must "rpm: initialize as documented" \
-        as_aurora aurora-log initialize --path=/var/lib/aurora/scheduler/db
+    must "rpm: initialize as documented" quietly at aurora-log initialize
     must "rpm: and a restart" init aurora-scheduler restart
 fi
 check "$family: the key is still the same" cmp -s "$root/var/lib/aurora/scheduler/agent.key" "$root.key"
@@ -320,7 +318,6 @@ if [ "$family" = deb ]; then
     before=$(scheduler_pid)
     earlier=$(wc -l < "$root/root/monit.log")
     kill_by STOP
-    # Its stop script waits 30 seconds for a graceful shutdown before it sends SIGKILL.
     check "monit restarts a hung scheduler" until_ok 120 another monit
     # A cycle of Debian's monit takes two minutes.
     few_cycles() {

@@ -34,13 +34,14 @@ pub fn explain(path: &Path, error: &Error) -> String {
 /// Returns the remedy for a scheduler that started with an uninitialized log. Messages to clients omit the path `log`.
 /// `has_peers` is whether the scheduler is known to be part of an ensemble that is defined by flags.
 pub fn initialize_log(log: Option<&Path>, has_peers: bool) -> String {
-    let run = match log {
-        Some(log) => format!("run: sudo aurora-log initialize --path={}", log.display()),
-        None => "run 'sudo aurora-log initialize' (without the packages, add --path=DIR for its \
-                 -native_log_file_path)"
-            .to_owned(),
+    let path = match log {
+        Some(log) => log.display().to_string(),
+        None => "DIR for its -native_log_file_path".to_owned(),
     };
-    let steps = format!("stop the scheduler, {run} and start it again");
+    let steps = format!(
+        "stop the scheduler, run 'sudo aurora-log initialize' (without the packages, add --path={path}) and start it \
+         again"
+    );
     let choice = if has_peers {
         format!(
             "A running ensemble admits it automatically. For a new one, copy replica.key and agent.key of the first \
@@ -341,7 +342,8 @@ mod tests {
     fn advice_to_initialize_has_the_command_and_the_restart() {
         for has_peers in [false, true] {
             let advice = initialize_log(Some(Path::new("/srv/db")), has_peers);
-            assert!(advice.contains("aurora-log initialize --path=/srv/db "));
+            let command = "'sudo aurora-log initialize' (without the packages, add --path=/srv/db)";
+            assert!(advice.contains(command));
             assert!(advice.ends_with("restart the scheduler."));
             assert_eq!(advice.contains("replica.key"), has_peers);
         }

@@ -59,7 +59,10 @@ fn uninitialized_scheduler_reports_storage_not_ready() {
     });
     let log = world.scheduler_log();
     let line = log.lines().find(|line| line.contains(output)).unwrap();
-    let command = format!("initialize --path={}", db.display());
+    let command = format!(
+        "'sudo aurora-log initialize' (without the packages, add --path={})",
+        db.display()
+    );
     assert!(line.contains(&command), "the message has no remedy: {line}");
     world.kill_scheduler();
 

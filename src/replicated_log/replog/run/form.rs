@@ -32,7 +32,7 @@ impl Runner {
                 return;
             }
             let reason = if known.pulse.status == Status::Empty {
-                "to be initialized: run aurora-log initialize there, and restart it"
+                "to be initialized: run 'sudo aurora-log initialize' there, and restart it"
             } else if hello.peers != peers {
                 "to have the same -native_log_peers as this one"
             } else if hello.quorum != self.members.quorum {

@@ -11,7 +11,7 @@ const PROGRAM: &str = "aurora-log";
 /// Manage the replicated log: the files of a stopped replica, or a running ensemble.
 #[derive(Debug, FromArgs)]
 #[argh(
-    example = "aurora-log initialize --path=/var/lib/aurora/scheduler/db",
+    example = "aurora-log initialize",
     example = "aurora-log status --peer=host1:8083"
 )]
 struct TopLevel {
@@ -39,11 +39,7 @@ pub(super) enum Command {
 
 /// Initialize an empty replica for a new cluster.
 #[derive(Debug, FromArgs)]
-#[argh(
-    subcommand,
-    name = "initialize",
-    example = "aurora-log initialize --path=/var/lib/aurora/scheduler/db"
-)]
+#[argh(subcommand, name = "initialize", example = "aurora-log initialize")]
 pub(super) struct Initialize {
     /// directory of the replica; created if missing (default: that of the packaged scheduler, if it is installed)
     #[argh(option)]
