@@ -17,8 +17,10 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::time::Duration;
 
-/// The sequence number and the flag.
+/// The sequence number and the flags.
 const PAYLOAD_BYTES: usize = 9;
+/// The flag for a tolerated failure. Any flag means that the task is not ready.
+const TOLERATED: u8 = 2;
 const PROBE_OFFSET: usize = frame::HEADER_BYTES + PAYLOAD_BYTES;
 /// Maximum length of a probe result, in characters.
 const PROBE_CHARS_MAX: usize = 300;
@@ -41,6 +43,8 @@ pub struct ReadinessRecord {
     pub sequence: u64,
     /// Whether the task fails a check or is stopping.
     pub is_unready: bool,
+    /// Whether it is unready only for a failure of its health check that the job tolerates.
+    pub is_failure_tolerated: bool,
 }
 
 impl ReadinessRecord {
@@ -51,6 +55,7 @@ impl ReadinessRecord {
         Some(Self {
             sequence: u64::from_le_bytes(*sequence),
             is_unready: flag != [0],
+            is_failure_tolerated: flag == [TOLERATED],
         })
     }
 
@@ -58,7 +63,11 @@ impl ReadinessRecord {
         let mut bytes = Vec::new();
         frame::encode_with(&mut bytes, |payload| {
             payload.extend(self.sequence.to_le_bytes());
-            payload.push(self.is_unready.into());
+            payload.push(if self.is_failure_tolerated {
+                TOLERATED
+            } else {
+                self.is_unready.into()
+            });
         });
         bytes
     }
@@ -212,7 +221,17 @@ mod tests {
         let record = ReadinessRecord {
             sequence: 258,
             is_unready: true,
+            is_failure_tolerated: false,
         };
+        let tolerated = ReadinessRecord {
+            is_failure_tolerated: true,
+            ..record
+        };
+        assert_eq!(tolerated.encode().last(), Some(&2));
+        assert_eq!(
+            ReadinessRecord::decode(&tolerated.encode()),
+            Some(tolerated)
+        );
         let mut bytes = record.encode();
         assert_eq!(bytes[frame::HEADER_BYTES..], [2, 1, 0, 0, 0, 0, 0, 0, 1]);
         assert_eq!(ReadinessRecord::decode(&bytes), Some(record));

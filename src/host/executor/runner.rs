@@ -89,6 +89,8 @@ pub(super) struct Runner {
     sockets: TaskSockets,
     /// Set if the task can become unready and runs under the native agent.
     readiness: Option<ReadinessWriter>,
+    /// As last recorded there.
+    is_failure_tolerated: bool,
     /// Set if the task has a daemon process.
     recent_runs: Option<RecentRuns>,
     terminator: Terminator,
@@ -114,6 +116,7 @@ impl Runner {
         let has_daemon = definition.task.processes.iter().any(|it| it.daemon);
         let mut new = Self {
             readiness: readiness.transpose()?,
+            is_failure_tolerated: false,
             // If the file cannot be created, all runs go to the checkpoint.
             recent_runs: has_daemon.then(RecentRuns::create).and_then(Result::ok),
             logs: Logs::new(&directory, &start.order, definition)?,
@@ -560,6 +563,10 @@ impl Runner {
                 Effect::TerminateAll => self.terminator.signal_all(),
             }
         }
+        // A port can fail or recover while the task stays unready.
+        if self.is_failure_tolerated != self.start.supervisor.is_failure_tolerated() {
+            self.record_readiness(true);
+        }
     }
 
     fn terminate(&mut self) {
@@ -603,9 +610,11 @@ impl Runner {
 
     fn record_readiness(&mut self, is_unready: bool) {
         self.sequence += 1;
+        self.is_failure_tolerated = is_unready && self.start.supervisor.is_failure_tolerated();
         let record = ReadinessRecord {
             sequence: self.sequence,
             is_unready,
+            is_failure_tolerated: self.is_failure_tolerated,
         };
         match self.readiness.as_ref().map(|file| file.write(record)) {
             Some(Ok(())) => self.start.listener.nudge(),

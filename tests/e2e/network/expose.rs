@@ -355,34 +355,40 @@ fn host_applies_readiness_without_a_leader() {
     let server = world.path("flaky.py");
     let sick = "        if __import__('os').path.exists('sick') and self.command == 'GET': return self.send_error(503)";
     fs::write(&server, SERVER.replace("        time.sleep(0.02)", sick)).unwrap();
-    let edits = [
-        ("server.py", "flaky.py"),
-        ("expose=", "instances=2, expose="),
-    ];
+    let fields = "instances=2, health_check_config=HealthCheckConfig(interval_secs=0.1, timeout_secs=60,
+        max_consecutive_failures=100000, health_checker=HealthCheckerConfig(shell=ShellHealthChecker(
+        shell_command='test ! -e unhealthy'))), expose=";
+    let edits = [("server.py", "flaky.py"), ("expose=", fields)];
     let (is_deployed, output) = deploy_edited(&world, "i{{mesos.instance}}", port, &edits, &[]);
     assert!(is_deployed, "{output}");
-    let sandbox = fs::read_dir(world.path("agent/tasks"))
-        .unwrap()
-        .next()
-        .unwrap()
-        .unwrap()
-        .path()
-        .join("sandbox");
+    let tasks = fs::read_dir(world.path("agent/tasks")).unwrap();
+    let sandboxes = Vec::from_iter(tasks.map(|it| it.unwrap().path().join("sandbox")));
     let serving = || BTreeSet::from_iter((0..4).map(|_| request("127.0.0.1", port).unwrap())).len();
-    let set_sick = |is_sick: bool| {
-        let file = sandbox.join("sick");
-        if is_sick {
-            fs::write(file, "")
-        } else {
-            fs::remove_file(file)
+    let toggle = |steps: &[(usize, &str, usize)]| {
+        for &(task, name, count) in steps {
+            let file = sandboxes[task].join(name);
+            fs::remove_file(&file)
+                .or_else(|_| fs::write(&file, ""))
+                .unwrap();
+            wait(&format!("{count} after {name} on {task}"), || {
+                serving() == count
+            });
         }
-        .unwrap();
-        wait("the instances", || serving() == if is_sick { 1 } else { 2 });
     };
+    // A task with a tolerated failure of its health check serves only while no other one is ready.
+    let tolerated = [
+        (0, "unhealthy", 1),
+        (1, "unhealthy", 2),
+        (0, "sick", 1),
+        (0, "sick", 2),
+        (0, "unhealthy", 1),
+        (1, "unhealthy", 2),
+    ];
     wait("both routes", || serving() == 2);
+    toggle(&tolerated);
     world.kill_scheduler();
-    set_sick(true);
-    set_sick(false);
+    toggle(&[(0, "sick", 1), (0, "sick", 2)]);
+    toggle(&tolerated[..2]);
 }
 
 #[test]

@@ -15,12 +15,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 pub(super) type Tasks = BTreeMap<TaskId, ExposedTask>;
 
-/// The ready tasks, by task and exposed port.
+/// The tasks that may get connections, by task and exposed port.
 pub(super) type Targets = BTreeMap<(TaskId, u16), Backend>;
 
 pub(super) fn targets(tasks: &Tasks) -> Targets {
     let mut targets = Targets::new();
-    for (id, task) in tasks.iter().filter(|(_, it)| it.is_ready) {
+    for (id, task) in tasks.iter().filter(|(_, it)| it.may_serve()) {
         for (exposed, port) in &task.ports {
             let is_ipv6 = task.ipv6_ports.contains(port);
             let ip: IpAddr = if is_ipv6 {
@@ -30,6 +30,7 @@ pub(super) fn targets(tasks: &Tasks) -> Targets {
             };
             let backend = Backend {
                 task: Some(id.clone()),
+                is_fallback: !task.is_ready,
                 is_private: task.is_private,
                 ..Backend::at((ip, *port).into())
             };

@@ -123,7 +123,7 @@ pub(super) fn resolve(
                     }
                 };
                 Some(control::Backend {
-                    is_fallback: backend.is_fallback,
+                    is_fallback: backend.is_fallback || base.is_fallback,
                     uses_proxy_protocol: backend.uses_proxy_protocol,
                     ..base
                 })

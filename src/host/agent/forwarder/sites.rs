@@ -45,7 +45,7 @@ impl Supervisor {
         let port = route.exposed.port;
         let mut direct = tasks
             .values()
-            .filter(|it| it.is_ready && it.targets.contains(&port));
+            .filter(|it| it.may_serve() && it.targets.contains(&port));
         self.listeners.is_public(port).is_some() || direct.next().is_some()
     }
 }

@@ -5,7 +5,7 @@ use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_executor::os::proc;
-use aurora_executor::readiness;
+use aurora_executor::readiness::{self, ReadinessRecord};
 use aurora_forwarder::control::Stop;
 use aurora_model::{ExposedPort, JobKey, ProbeResult, StopMode, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Notified, Notify};
@@ -28,6 +28,8 @@ pub(crate) struct ExposedTask {
     /// The PID and start time of its executor and its commands, if it has targets.
     pub(crate) processes: BTreeSet<(i32, u64)>,
     pub(crate) is_ready: bool,
+    /// See [`ReadinessRecord::is_failure_tolerated`].
+    pub(crate) is_failure_tolerated: bool,
     pub(crate) is_terminal: bool,
     /// Whether it is about to be stopped, so that no later report makes it ready again.
     pub(crate) is_withdrawn: bool,
@@ -40,6 +42,13 @@ pub(crate) struct ExposedTask {
     pub(crate) directory: PathBuf,
     /// The host PID of its executor, if it has a private network or its own image.
     pub(crate) executor: Option<i32>,
+}
+
+impl ExposedTask {
+    /// Whether it may get connections. Unless it is ready, it gets only those that no ready task accepts.
+    pub(crate) fn may_serve(&self) -> bool {
+        self.is_ready || self.is_failure_tolerated && !self.is_withdrawn && !self.is_terminal
+    }
 }
 
 /// Clones share one state.
@@ -217,6 +226,9 @@ impl ExposedTasks {
                 it.executor = executor.filter(|_| it.is_private || it.has_own_image);
                 it.ipv6_ports = readiness::ipv6_ports(&file);
                 it.probe_result = readiness::probe_result(&file);
+                if let Some(record) = ReadinessRecord::decode(&file) {
+                    it.is_failure_tolerated = record.is_failure_tolerated;
+                }
             });
         }
     }

@@ -384,6 +384,11 @@ impl Supervisor {
         self.step(now);
     }
 
+    /// Whether the task is unready only because its health check has failed, and not yet too often.
+    pub(crate) fn is_failure_tolerated(&self) -> bool {
+        self.stage == Stage::Active && self.is_unready && self.ports.failure().is_none()
+    }
+
     fn report(&mut self, state: TaskState, message: Option<String>) {
         self.effects.push_back(Effect::Report { state, message });
     }

@@ -44,7 +44,11 @@ impl Readiness {
         task.status == ScheduleStatus::Running
             && !task.is_secondary
             && !self.is_unreachable(task)
-            && !self.reports.get(&task.id).is_some_and(|it| it.is_unready)
+            && !self.fails_check(task)
+    }
+
+    pub(super) fn fails_check(&self, task: &ScheduledTask) -> bool {
+        self.reports.get(&task.id).is_some_and(|it| it.is_unready)
     }
 
     /// The tasks whose readiness may differ between `self` and `other`.

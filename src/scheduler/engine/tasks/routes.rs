@@ -233,6 +233,7 @@ fn task_routes(
                 route.is_host_local &= is_host_local(&task.config, exposed);
                 match role(tables, task, &switched) {
                     Role::Fallback => add_fallback(route, task, exposed),
+                    Role::Ordinary if yields_to_standby(tables, task, readiness, &switched) => {}
                     Role::Ordinary | Role::Restored => {
                         add_backend(route, candidate, exposed, readiness, absent)
                     }
@@ -291,6 +292,22 @@ fn role(tables: &Tables, task: &ScheduledTask, switched: &BTreeSet<&JobKey>) -> 
     } else {
         Role::Ordinary
     }
+}
+
+/// Whether a task fails a check while its standby does not. As two fallbacks, they would share the traffic.
+fn yields_to_standby(
+    tables: &Tables,
+    task: &ScheduledTask,
+    readiness: &Readiness,
+    switched: &BTreeSet<&JobKey>,
+) -> bool {
+    let mut others = tables.secondary_tasks_of(task.job(), task.instance);
+    readiness.fails_check(task)
+        && others.any(|it| {
+            role(tables, it, switched) == Role::Fallback
+                && !readiness.fails_check(it)
+                && !readiness.is_unreachable(it)
+        })
 }
 
 /// Finds the tasks that were given up because their agent did not respond. They may still be running, and an instance
@@ -444,7 +461,8 @@ fn add_backend(
         }
         _ => false,
     };
-    // List an unready running task as a fallback, so that its host can use it once it recovers, even without a leader.
+    // List an unready running task as a fallback. Its host uses it if its failure is tolerated, or once it recovers,
+    // even without a leader.
     let is_unready = !is_fallback && !readiness.is_ready(task);
     if is_unready && (task.status != Running || task.is_secondary) {
         return;

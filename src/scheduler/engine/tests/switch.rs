@@ -276,6 +276,21 @@ fn crash_or_rollback_during_the_watch_returns_to_the_standby() {
 }
 
 #[test]
+fn task_that_fails_a_check_is_no_fallback_beside_a_working_standby() {
+    let mut service = Service::switched(switch(3));
+    let new = service.tasks(2, T::Running).remove(0);
+    let mut standbys = service.tasks(1, T::Running).into_iter();
+    let standby = standbys.find(|it| it.instance == new.instance).unwrap();
+    for (task, is_listed) in [(&new, false), (&standby, true)] {
+        service.world.set_task_unready(task, true);
+        service.world.run_until_idle();
+        assert_eq!(service.routed(), "22 (111)");
+        let mut backends = service.routes.routes[0].all_backends();
+        assert_eq!(backends.any(|it| it.task == new.id), is_listed);
+    }
+}
+
+#[test]
 fn tolerated_failure_returns_only_its_instance() {
     let mut service = Service::switched(UpdateSettings {
         max_failed_instances: 1,

@@ -106,6 +106,29 @@ fn failing_health_check_makes_task_unready_until_recovery() {
 }
 
 #[test]
+fn failure_is_tolerated_only_while_the_task_runs_and_its_ports_are_ready() {
+    let mut definition = exposed();
+    definition.checks = vec![check(1, 3, 1)];
+    let mut world = World::new(definition);
+    world.complete_check(1, None);
+    world.complete_check(0, None);
+    let (sick, down) = (Some("sick"), Some("down"));
+    for (health, port, is_tolerated) in [
+        (None, None, false),
+        (sick, down, true),
+        (sick, down, false),
+        (sick, None, true),
+        (sick, None, false),
+    ] {
+        world.tick();
+        world.complete_check(1, port);
+        world.complete_check(0, health);
+        assert_eq!(world.supervisor.is_failure_tolerated(), is_tolerated);
+    }
+    assert!(world.has_left);
+}
+
+#[test]
 fn stop_waits_for_routes_then_for_connections_up_to_the_drain_time() {
     let mut idle = running(exposed());
     idle.kill();
