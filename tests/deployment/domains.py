@@ -241,7 +241,8 @@ def refused_name_is_a_problem_until_a_request_succeeds(cluster):
     def is_reported():
         return "with status 400" in cluster.desk.attempt("aurora status echo", "blog").stdout
 
-    cluster.desk.write("/srv/echo.aurora", ECHO_JOB.replace("(200)", "(400 if self.path == '/' else 200)"))
+    refusing = ECHO_JOB.replace("(200)", "(400 if self.path == '/' else 200)")
+    cluster.desk.write("/srv/echo.aurora", refusing.replace("watch_secs=1", "watch_secs=1, watch_traffic=False"))
     assert "gets status 400" in cluster.desk.run("aurora deploy /srv/echo.aurora 2>&1", "blog")
     wait_for("the problem", is_reported)
     wait_for("the name", lambda: fetch(cluster, cluster.desk, ECHO, "/socket")[0] == 200)

@@ -25,6 +25,7 @@ use aurora_base::clock::Instant;
 use aurora_model::TaskId;
 use rustix::event::epoll::EventFlags;
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
@@ -137,6 +138,7 @@ impl Connection {
     pub(crate) fn new(
         port: u16,
         client: Socket,
+        peer: IpAddr,
         origin: Origin,
         is_http: bool,
         now: Instant,
@@ -156,7 +158,7 @@ impl Connection {
             hold_until: now + timeouts::CLIENT_HOLD,
             replay: Vec::new(),
             resend: None,
-            http: is_http.then(Tracker::default),
+            http: is_http.then(|| Tracker::new(peer)),
             rejections: 0,
         }
     }

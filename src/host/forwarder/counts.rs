@@ -4,7 +4,8 @@
 use crate::timeouts;
 use aurora_base::clock::Instant;
 use aurora_model::{
-    KnownRequests, Outcomes, PortTraffic, RequestEnd, RequestExample, TaskId, TaskTraffic, Traffic,
+    ClientHash, KnownRequests, Outcomes, PortTraffic, RequestEnd, RequestExample, TaskId,
+    TaskTraffic, Traffic,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,17 +74,18 @@ impl Counts {
         &mut self,
         task: &TaskId,
         request: &[u8],
+        client: ClientHash,
         end: RequestEnd,
         waited: Duration,
         now: Instant,
     ) {
-        let outcomes = self.known.classify(request, end, waited);
+        let outcomes = self.known.classify(request, client, end, waited);
         let traffic = Traffic {
             classified: Some(outcomes),
             ..Traffic::default()
         };
         self.add_classified(Some(task), traffic, now);
-        let has_counted = outcomes.total() > outcomes.succeeded;
+        let has_counted = outcomes.total() > outcomes.succeeded || outcomes.repeated > 0;
         // A failure of a page that has never worked does not count, but is still shown as an example.
         if !has_counted && outcomes.unknown_failures == 0 {
             return;

@@ -227,7 +227,7 @@ impl Context<'_> {
     fn classify(&mut self, backend: &Backend, http: &Tracker, end: RequestEnd, waited: Duration) {
         if let (Some(pool), Some(task)) = (&mut self.pool, &backend.task) {
             pool.counts
-                .classify(task, &http.request, end, waited, self.now);
+                .classify(task, &http.request, http.client, end, waited, self.now);
             self.due.new_counts = true;
             self.due.latest_counts |= pool.is_watched;
         }

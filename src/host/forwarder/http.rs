@@ -4,10 +4,12 @@
 //! TCP from then on.
 
 use aurora_base::http_body::{Decoder, Dialect, Framing, is_bodiless, is_interim};
-use aurora_model::Traffic;
+use aurora_model::{ClientHash, Traffic};
 use httparse::{Header, Status};
 use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::MaybeUninit;
+use std::net::IpAddr;
 
 const HEAD_BYTES_MAX: usize = 32 << 10;
 const HEADERS_MAX: usize = 128;
@@ -47,6 +49,8 @@ pub struct Opaque;
 /// The state of both directions.
 #[derive(Debug, Default)]
 pub struct Tracker {
+    /// The source address of the connection.
+    peer: Option<IpAddr>,
     requests: Messages,
     responses: Messages,
     pending: VecDeque<Request>,
@@ -61,6 +65,8 @@ pub struct Tracker {
     pub answered: Traffic,
     /// The method and the path of the latest request, without its query.
     pub request: Vec<u8>,
+    /// The sender of the latest request.
+    pub client: ClientHash,
     /// The status of the latest response.
     pub status: u16,
     /// Whether the latest response began an event stream or another protocol.
@@ -81,6 +87,13 @@ struct Request {
 }
 
 impl Tracker {
+    pub fn new(peer: IpAddr) -> Self {
+        Self {
+            peer: Some(peer),
+            ..Self::default()
+        }
+    }
+
     /// Whether every request is complete and has received its response.
     pub fn is_idle(&self) -> bool {
         self.is_between_requests() && self.responses.is_at_boundary() && self.pending.is_empty()
@@ -151,6 +164,7 @@ impl Tracker {
                 let length = part.len().min(REQUEST_BYTES_MAX - self.request.len());
                 self.request.extend_from_slice(&part.as_bytes()[..length]);
             }
+            self.client = client_hash(self.peer, head.headers);
             self.pending.push_back(Request {
                 is_head: method == "HEAD",
                 is_last: !is_persistent(head.version, head.headers),
@@ -236,6 +250,15 @@ fn values<'a>(headers: &'a [Header<'a>], name: &'a str) -> impl Iterator<Item = 
         .iter()
         .filter(move |it| it.name.eq_ignore_ascii_case(name));
     named.flat_map(|it| it.value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii))
+}
+
+/// The visitors behind a proxy share its address, and differ in the headers that it sets. The address is part of the
+/// hash, so a client that forges those headers cannot pose as a visitor of the edge.
+fn client_hash(peer: Option<IpAddr>, headers: &[Header<'_>]) -> ClientHash {
+    let forwarded = ["x-real-ip", "x-forwarded-for"].map(|name| values(headers, name).last());
+    let mut hasher = DefaultHasher::new();
+    (peer, forwarded).hash(&mut hasher);
+    ClientHash(hasher.finish() as u32)
 }
 
 /// Whether the head of a response has a line that is not a valid header, as after a line break in a value.
@@ -456,6 +479,23 @@ mod tests {
                 assert_eq!(tracker.answered.errors, errors, "{headers}");
             }
         }
+    }
+
+    #[test]
+    fn clients_differ_by_their_address_or_by_the_one_that_a_proxy_has_added() {
+        let client = |peer: u8, header: &str| {
+            let mut tracker = Tracker::new([127, 0, 0, peer].into());
+            let request = format!("GET / HTTP/1.1\r\n{header}\r\n\r\n");
+            tracker.observe_request(request.as_bytes()).unwrap();
+            tracker.client
+        };
+        assert_eq!(client(1, "Host: a"), client(1, "Host: b"));
+        assert_ne!(client(1, "Host: a"), client(2, "Host: a"));
+        assert_ne!(client(1, "X-Real-Ip: a"), client(1, "X-Real-Ip: b"));
+        assert_ne!(client(1, "X-Real-Ip: a"), client(2, "X-Real-Ip: a"));
+        let forwarded = |list| client(1, &format!("X-Forwarded-For: {list}"));
+        assert_ne!(forwarded("a"), forwarded("b"));
+        assert_eq!(forwarded("a"), forwarded("forged, a"));
     }
 
     #[test]

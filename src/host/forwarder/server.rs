@@ -21,7 +21,7 @@ use rustix::net::SocketFlags;
 use rustix::process::{Resource, getrlimit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::ops::ControlFlow;
 use std::os::fd::{AsFd, OwnedFd};
 
@@ -397,8 +397,8 @@ impl Forwarder {
                 is_private,
             } = &self.listeners[listener];
             match Socket::accept(socket, *address) {
-                Ok((client, _, local)) if *is_private => {
-                    self.add(local.port(), client, Origin::ELSEWHERE)
+                Ok((client, peer, local)) if *is_private => {
+                    self.add(local.port(), client, peer, Origin::ELSEWHERE)
                 }
                 Ok((mut client, peer, local)) => {
                     let (port, origin) = (local.port(), Origin::of(peer, local.ip(), networks > 0));
@@ -407,7 +407,7 @@ impl Forwarder {
                         client
                             .start_link(Link::accept(self.dialer.trust.keys(self.now)), Vec::new());
                     }
-                    self.add(port, client, origin);
+                    self.add(port, client, peer, origin);
                 }
                 Err(Errno::AGAIN) => break,
                 Err(error @ (Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM)) => {
@@ -431,7 +431,7 @@ impl Forwarder {
         }
     }
 
-    fn add(&mut self, port: u16, client: Socket, origin: Origin) {
+    fn add(&mut self, port: u16, client: Socket, peer: IpAddr, origin: Origin) {
         let index = self.free.last().copied().unwrap_or(self.slots.len());
         if let Err(error) = client.register(&self.epoll, token(CLIENT, index)) {
             return self
@@ -445,7 +445,7 @@ impl Forwarder {
         let is_http =
             anonymous_since.is_none() && self.pools.get(&port).is_some_and(|it| it.is_http);
         self.slots[index] = Some(Box::new(Slot {
-            connection: Connection::new(port, client, origin, is_http, self.now),
+            connection: Connection::new(port, client, peer, origin, is_http, self.now),
             timer: None,
             anonymous_since,
             is_admitted: false,

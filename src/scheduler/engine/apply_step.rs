@@ -74,6 +74,7 @@ impl Engine {
             self.follow_launches(now, change);
             self.leader.per_host.follow(change);
             self.leader.updates.follow_task(change);
+            self.follow_probed_task(change);
         }
         self.follow_cron_tasks(now, &done.changes);
         let changes = done.changes.into_iter().map(Outgoing::Changed);

@@ -201,6 +201,7 @@ impl Engine {
                 connections: Default::default(),
                 process_loops: Default::default(),
                 failing_versions: Default::default(),
+                probe_results: Default::default(),
                 pulses: Default::default(),
                 build_heartbeats: Default::default(),
                 drain_holds: Default::default(),

@@ -163,7 +163,7 @@ impl Engine {
         if active.any(|it| it.status == ScheduleStatus::Running) {
             return false;
         }
-        let probe_results = self.leader.updates.probe_results.get(task.job());
+        let probe_results = self.context.probe_results.get(task.job());
         tables.tasks_of_job(task.job()).any(|old| {
             let probe_result = probe_results.and_then(|it| it.get(&old.id));
             crate::updates::is_working_old_task(record, old)

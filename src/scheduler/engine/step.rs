@@ -6,7 +6,7 @@ use super::jobs::job_counters::JobCounters;
 use super::jobs::per_host::Connections;
 use super::options::EngineOptions;
 use super::tasks::readiness::ReadinessUpdate;
-use super::updates::Pulses;
+use super::updates::{ProbeResults, Pulses};
 use super::versions;
 use crate::TaskChange;
 use crate::command::SlaRequest;
@@ -113,6 +113,7 @@ pub(super) struct StepContext {
     pub(super) process_loops: BTreeMap<JobKey, (Arc<TaskConfig>, Instant)>,
     /// For each job, the version whose HTTP requests have been failing since its deploy.
     pub(super) failing_versions: BTreeMap<JobKey, u32>,
+    pub(super) probe_results: ProbeResults,
     /// Time of each update's last pulse.
     pub(super) pulses: Pulses,
     pub(super) drain_holds: crate::view::DrainHolds,

@@ -148,6 +148,7 @@ impl Engine {
         self.replay = Some(Replay::from(Tables::clone(&self.committed)));
         self.head = Tables::clone(&self.committed);
         let ended = std::mem::take(&mut self.leader);
+        self.context.probe_results.clear();
         self.context.pulses.clear();
         self.context.build_heartbeats.clear();
         self.context.drain_holds = Default::default();

@@ -404,6 +404,7 @@ mod tests {
                 min_wait_in_running_ms: 0,
                 ..UpdateSettings::default()
             },
+            old_probe: None,
         })
     }
 

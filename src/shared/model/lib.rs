@@ -68,7 +68,7 @@ pub use problem::{
 };
 pub use quota::Quota;
 pub use read_policy::ReadPolicy;
-pub use request_outcomes::{KnownRequests, Outcomes, RequestEnd};
+pub use request_outcomes::{ClientHash, KnownRequests, Outcomes, RequestEnd};
 pub use resources::{MilliCpus, NamedPorts, PortRange, Ports, Resources};
 pub use runtime::{
     BlockedTraffic, Burst, ExposedPort, Isolation, Network, RuntimeConfig, SecretFile, SecretRef,

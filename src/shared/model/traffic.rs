@@ -272,6 +272,16 @@ pub struct ProbeResult {
 }
 
 impl ProbeResult {
+    /// Whether visitors get a page, or a redirect to another site.
+    pub fn has_succeeded(self) -> bool {
+        self.status < 400 && !self.is_loop
+    }
+
+    /// Whether no visitor can get the page, with or without a login.
+    pub fn is_page_missing(self) -> bool {
+        self.is_misconfigured() || self.status == 404
+    }
+
     /// Whether the response shows a misconfigured site, even without a comparison to the previous version. 404 is
     /// normal for an API.
     pub fn is_misconfigured(self) -> bool {

@@ -323,7 +323,7 @@ pub struct UpdateSettings {
     /// Whether the replacements of a batch take over together as soon as they are ready, and the old tasks stay as a
     /// standby during the watch. Implies `overlap` and `guarded`.
     pub switch: bool,
-    /// Whether a switch passes whatever the new version does with its requests.
+    /// Whether the update passes whatever the new version does with its requests, and with the page that is probed.
     pub ignores_traffic: bool,
 }
 
@@ -417,6 +417,9 @@ pub struct JobUpdate {
     /// The new configuration of the instances that are changed or added; `None` if the update only removes instances.
     pub desired: Option<InstanceConfig>,
     pub settings: UpdateSettings,
+    /// The probe result of the previous version, if the leader knew it. No agent reports it again once the old tasks
+    /// have stopped.
+    pub old_probe: Option<crate::ProbeResult>,
 }
 
 impl JobUpdate {
@@ -490,7 +493,7 @@ tagged_struct! {
         9 wait_for_batch_completion, 10 guarded since 6, 11 progress_deadline_secs since 6, 12 overlap since 6,
         13 switch since 7, 14 ignores_traffic since 7,
     }
-    JobUpdate { 0 key, 1 user, 2 metadata, 3 initial, 4 desired, 5 settings }
+    JobUpdate { 0 key, 1 user, 2 metadata, 3 initial, 4 desired, 5 settings, 6 old_probe since 10 }
     UpdateEvent { 0 at, 1 status, 2 user, 3 message, 4 failure since 6, 5 waits_for_build since 6 }
     UpdateFailure { 0 cause, 1 instance, 2 task }
     InstanceUpdateEvent { 0 instance, 1 at, 2 action, 3 message }

@@ -72,6 +72,7 @@ fn with_updates(ids: &[(&str, aurora_model::UpdateStatus)]) -> Tables {
                 instances: vec![range],
             }),
             settings: aurora_thrift::convert::update_settings(&settings).unwrap(),
+            old_probe: None,
         });
         let instance = aurora_model::InstanceUpdateEvent {
             instance: 1,

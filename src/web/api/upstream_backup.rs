@@ -206,6 +206,7 @@ impl Reader {
             user: summary.user.clone().unwrap_or_default(),
             metadata: convert::metadata(&summary.metadata),
             key,
+            old_probe: None,
         })
     }
 }

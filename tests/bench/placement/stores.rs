@@ -162,6 +162,7 @@ pub(crate) fn update(id: &str, events: u32, overrides: u32, metadata: u32) -> Ve
             group_size: 100,
             ..UpdateSettings::default()
         },
+        old_probe: None,
     };
     let happened = |instance| InstanceUpdateEvent {
         instance,

@@ -241,7 +241,9 @@ fn batch_size_hint(details: &JobUpdateDetails, failure: &Failure) -> &'static st
         .iter()
         .filter_map(|it| it.failure.as_ref()?.cause);
     let may_be_limit = match causes.next() {
-        Some(FailedRequests | NotReady) => true,
+        Some(NotReady) => true,
+        // Without such requests, the probe has failed.
+        Some(FailedRequests) => details.failed_requests.is_some(),
         // A program that crashes prints the reason, so give the hint only if that is a connection limit.
         Some(CrashLoop | TaskExited) => failure.mentions_connection_limit(),
         _ => false,

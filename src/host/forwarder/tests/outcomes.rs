@@ -78,6 +78,38 @@ fn response_succeeds_only_with_its_whole_body() {
 }
 
 #[test]
+fn visitor_of_a_proxy_that_keeps_failing_counts_once() {
+    let server = Server::new();
+    let backend = Backend {
+        task: Some(TaskId::new("task")),
+        ..server.backend()
+    };
+    let forwarder = Fixture::new(true, &[backend]);
+    for (visitor, status) in [
+        ("a", 200),
+        ("bot", 500),
+        ("bot", 500),
+        ("bot", 500),
+        ("b", 500),
+    ] {
+        let client = forwarder.connect();
+        let request = format!("GET /search HTTP/1.1\r\nX-Real-Ip: {visitor}\r\n\r\n");
+        send(&client, &request);
+        let task = server.accept();
+        expect(&task, &request);
+        let response = format!("HTTP/1.1 {status} X\r\nContent-Length: 0\r\n\r\n");
+        pass(&task, &client, &response);
+    }
+    let mut total = Traffic::default();
+    while total.responses < 5 {
+        if let Message::Requests(count) = forwarder.receive(&mut Vec::new()) {
+            total += count.traffic;
+        }
+    }
+    assert_eq!((total.outcomes().errors, total.outcomes().repeated), (2, 2));
+}
+
+#[test]
 fn response_that_a_server_gives_up_for_a_slow_client_has_not_failed() {
     let server = Server::new();
     let backend = Backend {

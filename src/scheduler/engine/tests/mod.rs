@@ -31,6 +31,7 @@ mod per_host;
 mod placing;
 mod ports;
 mod preempt;
+mod probes;
 mod process_failures;
 mod readiness;
 mod rename;

@@ -5,8 +5,8 @@ use super::processes::Restarting;
 use crate::TaskChange;
 use aurora_base::clock::{Instant, Now};
 use aurora_model::{
-    AgentId, InstanceId, JobKey, ProbeResult, RequestExample, ScheduleStatus, ScheduledTask,
-    TaskId, TaskTraffic, UpdateKey, UpdateStatus,
+    AgentId, InstanceId, JobKey, RequestExample, ScheduleStatus, ScheduledTask, TaskId,
+    TaskTraffic, UpdateKey, UpdateStatus,
 };
 use aurora_policy::update::{Direction, UpdateHistory, Updater};
 use aurora_storage::{Tables, UpdateOp, UpdateRecord};
@@ -37,8 +37,6 @@ pub(crate) struct ActiveUpdates {
     pub(super) restarting: BTreeMap<TaskId, Restarting>,
     /// The latest counts of each host that has any, and the time of their report.
     pub(crate) traffic: BTreeMap<AgentId, (Vec<TaskTraffic>, Instant)>,
-    /// The results of the tasks' first probes.
-    pub(crate) probe_results: imbl::OrdMap<JobKey, imbl::OrdMap<TaskId, ProbeResult>>,
     /// For each job, examples of the failed requests that last caused an update to fail.
     pub(crate) failed_requests: imbl::OrdMap<JobKey, (UpdateKey, Vec<RequestExample>)>,
     pub(super) has_new_failed_requests: bool,
@@ -136,14 +134,6 @@ impl ActiveUpdates {
         let Some(task) = change.after.as_ref().or(change.before.as_ref()) else {
             return;
         };
-        if change.after.is_none()
-            && let Some(probe_results) = self.probe_results.get_mut(task.job())
-        {
-            probe_results.remove(&task.id);
-            if probe_results.is_empty() {
-                self.probe_results.remove(task.job());
-            }
-        }
         let Some(rolling) = self.rolling.get_mut(task.job()) else {
             return;
         };

@@ -10,6 +10,7 @@ mod builds;
 mod change;
 pub(crate) mod overlap;
 mod ports;
+mod probes;
 pub(crate) mod processes;
 mod prune;
 mod start;
@@ -23,6 +24,7 @@ mod waits;
 
 pub(super) use active::ActiveUpdates;
 pub(super) use overlap::is_switching;
+pub(super) use probes::ProbeResults;
 pub(super) use start::update_diff;
 pub use takeover::replaced_update;
 pub(super) use traffic::is_working_old_task;

@@ -2,7 +2,7 @@
 
 use super::super::commands::check_size;
 use super::super::step::{Outgoing, Step};
-use super::{overlap, takeover, transition_counter};
+use super::{overlap, probes, takeover, transition_counter};
 use crate::command::UpdateRequest;
 use crate::hosts::drain_overlap;
 use crate::jobs::per_host;
@@ -110,6 +110,8 @@ fn planned(step: &mut Step<'_>, request: &UpdateRequest, diff: &Diff, user: &str
         let all_but_one = i32::try_from(hosts.count().saturating_sub(1)).unwrap_or(i32::MAX);
         settings.max_failed_instances = settings.max_failed_instances.min(all_but_one);
     }
+    let initial = diff.initial();
+    let old_probe = probes::old_probe(&step.tables, &step.context.probe_results, &initial);
     JobUpdate {
         key: UpdateKey {
             job: request.config.job.clone(),
@@ -117,12 +119,13 @@ fn planned(step: &mut Step<'_>, request: &UpdateRequest, diff: &Diff, user: &str
         },
         user: user.to_owned(),
         metadata: request.metadata.clone(),
-        initial: diff.initial(),
+        initial,
         desired: (!instances.is_empty()).then(|| InstanceConfig {
             config: Arc::clone(&request.config),
             instances,
         }),
         settings,
+        old_probe: old_probe.filter(|_| step.context.level >= probes::OLD_PROBE_LEVEL),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Summarizes the requests during an update's watch period. The text is stored with the update, so it contains no
-//! request paths.
+//! Summarizes the probes of an update, and the requests during its watch period. The text is stored with the update, so
+//! it contains no paths that visitors have requested.
 
 use aurora_model::{ProbeResult, RuntimeConfig};
 use aurora_policy::requests::describe_failures;
@@ -14,10 +14,13 @@ pub(super) fn describe_failed_watch(evidence: &Evidence) -> String {
         0 => "the previous version had no recent request".to_owned(),
         count => format!("the previous version failed {} of {count}", old.failures),
     };
-    format!(
-        "the new version failed {} of {} requests ({kinds}); {before}",
-        new.failures, new.requests
-    )
+    let counted = (new.requests > 0)
+        .then(|| format!("{} of {} requests ({kinds})", new.failures, new.requests));
+    let repeated = evidence.new.outcomes().repeated;
+    let repeated =
+        (repeated > 0).then(|| format!("{repeated} requests of a client that had failed before"));
+    let failed = Vec::from_iter(counted.into_iter().chain(repeated)).join(", and ");
+    format!("the new version failed {failed}; {before}")
 }
 
 /// Describes the request counts of a version that is not rolled back.
@@ -39,7 +42,7 @@ pub(super) fn describe_passed_watch(evidence: &Evidence, is_revert: bool) -> Str
 
 fn judged_requests(evidence: &Evidence, is_revert: bool) -> String {
     let new = &evidence.new;
-    if evidence.new_tally().failures > 0 {
+    if evidence.new_tally().failures > 0 || new.outcomes().repeated > 0 {
         let reason = if is_revert {
             "A revert is not rolled back for that"
         } else {
@@ -82,13 +85,33 @@ fn judged_requests(evidence: &Evidence, is_revert: bool) -> String {
 /// Warns about a probe that suggests that visitors cannot use the new version.
 pub(super) fn probe_warning(evidence: &Evidence, runtime: &RuntimeConfig) -> Option<String> {
     let probe_result = evidence.new_probe?;
-    let domain = runtime.domains.first();
     let is_first = evidence.old_probe.is_none()
         && (probe_result.is_misconfigured() || probe_result.status >= 500);
     if !evidence.has_probe_worsened() && !is_first {
         return None;
     }
-    let (result, hint) = match probe_result {
+    let result = describe_probe(evidence.old_probe, probe_result, runtime);
+    Some(format!("warning: {result}"))
+}
+
+/// Describes a new version whose probe no longer gets its page, with the remedy.
+pub(super) fn describe_lost_page(
+    old: ProbeResult,
+    new: ProbeResult,
+    runtime: &RuntimeConfig,
+) -> String {
+    let check = runtime.site().and_then(|it| it.check.as_deref());
+    format!(
+        "the new version has lost the page {}: {}. If that is intended, give the port a `check` with a path that \
+         works, as in Expose(..., check='/health')",
+        check.unwrap_or("/"),
+        describe_probe(Some(old), new, runtime)
+    )
+}
+
+fn describe_probe(old: Option<ProbeResult>, new: ProbeResult, runtime: &RuntimeConfig) -> String {
+    let domain = runtime.domains.first();
+    let (result, hint) = match new {
         ProbeResult { is_loop: true, .. } if domain.is_some() => (
             "is redirected in a circle or to an internal address".to_owned(),
             ". Make it trust the header X-Forwarded-Proto, and check its setting for its own URL",
@@ -101,11 +124,9 @@ pub(super) fn probe_warning(evidence: &Evidence, runtime: &RuntimeConfig) -> Opt
         ProbeResult { status, .. } => (format!("gets status {status}"), ""),
     };
     let domain = domain.map(|it| format!(" for {it}")).unwrap_or_default();
-    let before = evidence
-        .old_probe
-        .map(|it| format!(", but got {} before", it.status));
-    Some(format!(
-        "warning: the probe{domain} {result}{}{hint}",
+    let before = old.map(|it| format!(", but got {} before", it.status));
+    format!(
+        "the probe{domain} {result}{}{hint}",
         before.unwrap_or_default()
-    ))
+    )
 }

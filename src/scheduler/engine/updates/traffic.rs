@@ -7,8 +7,8 @@ use super::summary;
 use super::view::UpdatedJob;
 use aurora_base::clock::Now;
 use aurora_model::{
-    AgentId, ProbeResult, RequestExample, ScheduleStatus, ScheduledTask, TaskReport, TaskTraffic,
-    Traffic, UpdateFailure, UpdateFailureCause,
+    AgentId, RequestExample, ScheduleStatus, ScheduledTask, TaskTraffic, Traffic, UpdateFailure,
+    UpdateFailureCause,
 };
 use aurora_policy::update::{
     Evidence, InjectedBug, JobView, RECONNECT_GRACE, TurnOutcome, Verdict,
@@ -47,19 +47,6 @@ impl Engine {
         }
     }
 
-    /// Keeps a task's probe result as long as the task's record, because an update may stop the task before it compares
-    /// the results.
-    pub(crate) fn record_probe_result(&mut self, report: &TaskReport) {
-        if let (Some(probe_result), Some(task)) =
-            (report.probe_result, self.head.task(&report.task))
-        {
-            let probe_results = self.leader.updates.probe_results.entry(task.job().clone());
-            probe_results
-                .or_default()
-                .insert(task.id.clone(), probe_result);
-        }
-    }
-
     /// Returns whether the view has gained failed requests since the last call. A client reads them as soon as it sees
     /// the rollback.
     pub fn take_has_new_failed_requests(&mut self) -> bool {
@@ -89,9 +76,8 @@ impl UpdatedJob<'_> {
         let mut found = TrafficReports::default();
         let is_old =
             |task: &ScheduledTask| update.initial.iter().any(|it| it.config == task.config);
-        found.evidence.old_probe = self.latest_probe_result(is_old);
-        found.evidence.new_probe =
-            self.latest_probe_result(|it| !is_old(it) && self.is_on_trial(it));
+        found.evidence.old_probe = self.old_probe();
+        found.evidence.new_probe = self.new_probe();
         let desired = update.desired.as_ref();
         let site = desired.and_then(|it| it.config.runtime.site());
         found.evidence.probes_home_page = site.is_some_and(|port| port.check.is_none());
@@ -120,28 +106,6 @@ impl UpdatedJob<'_> {
         found
     }
 
-    /// Returns the result of the probe of the newest task that `is_wanted`.
-    fn latest_probe_result(
-        &self,
-        is_wanted: impl Fn(&ScheduledTask) -> bool,
-    ) -> Option<ProbeResult> {
-        let probe_results = self
-            .engine
-            .leader
-            .updates
-            .probe_results
-            .get(&self.record.key().job)?;
-        let probed = probe_results
-            .iter()
-            .filter_map(|(id, probe_result)| Some((self.engine.head.task(id)?, *probe_result)));
-        let wanted = probed.filter(|(task, _)| is_wanted(task));
-        Some(
-            wanted
-                .max_by_key(|(task, _)| task.events.first().map(|it| it.at))?
-                .1,
-        )
-    }
-
     fn verdict(&self, evidence: &Evidence) -> Verdict {
         if !self.record.watches_traffic() || self.is_revert() || InjectedBug::IgnoreTraffic.is_on()
         {
@@ -158,7 +122,7 @@ impl UpdatedJob<'_> {
 
     /// Whether the update returns to an earlier version. Rolling such an update back would restore the version that the
     /// user has rejected.
-    fn is_revert(&self) -> bool {
+    pub(super) fn is_revert(&self) -> bool {
         let key = self.record.key();
         let current = self
             .engine
@@ -169,7 +133,7 @@ impl UpdatedJob<'_> {
     }
 
     /// Whether the requests to a task count toward the verdict on the new version.
-    fn is_on_trial(&self, task: &ScheduledTask) -> bool {
+    pub(super) fn is_on_trial(&self, task: &ScheduledTask) -> bool {
         if self.record.update().desired_config(task.instance) != Some(&task.config) {
             return false;
         }
@@ -285,6 +249,7 @@ impl UpdatedJob<'_> {
     /// Returns a few of the failed requests, if `outcome` is that the update fails because of them.
     pub(super) fn failed_requests(&self, outcome: &TurnOutcome) -> Option<Vec<RequestExample>> {
         if !matches!(outcome, TurnOutcome::Failed(it) if it.cause == UpdateFailureCause::FailedRequests)
+            || self.judge_probe().is_some()
         {
             return None;
         }
@@ -322,8 +287,9 @@ impl UpdatedJob<'_> {
         (!notices.is_empty()).then(|| notices.join("; "))
     }
 
-    /// Returns the request counts behind [`Self::judge_traffic`].
+    /// Returns the results behind [`Self::judge_probe`], or else the request counts behind [`Self::judge_traffic`].
     pub(super) fn describe_traffic(&self) -> String {
-        summary::describe_failed_watch(&self.reports().evidence)
+        self.describe_lost_page()
+            .unwrap_or_else(|| summary::describe_failed_watch(&self.reports().evidence))
     }
 }

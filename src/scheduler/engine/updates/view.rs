@@ -307,7 +307,7 @@ impl JobView for UpdatedJob<'_> {
     }
 
     fn traffic_failure(&self) -> Option<UpdateFailure> {
-        self.judge_traffic()
+        self.judge_probe().or_else(|| self.judge_traffic())
     }
 
     fn expects_agent(&self, task: &ScheduledTask) -> bool {

@@ -79,7 +79,7 @@ impl Engine {
             is_outranked: self.outranked_since(self.seen_at).is_some(),
             unknown_tasks: self.context.unknown_tasks.clone(),
             readiness: Arc::clone(&self.leader.readiness),
-            probe_results: self.leader.updates.probe_results.clone(),
+            probe_results: self.context.probe_results.clone(),
             failed_requests: self.leader.updates.failed_requests.clone(),
             counters: self.counters(),
             job_restarts: Arc::clone(&self.context.job_counters.restarts),

@@ -58,7 +58,7 @@ pub use settings::{check_metadata, check_settings, irrelevant_instances};
 pub use status::{awaiting, can_transition, failed, paused, resumed};
 #[cfg(test)]
 pub(crate) use strategy::free_slots;
-pub use traffic::{Evidence, Verdict};
+pub use traffic::{Evidence, Verdict, has_lost_page};
 pub use updater::{
     Direction, InstanceAction, LOSSES_TOLERATED, Turn, TurnOutcome, UpdateHistory, Updater,
 };

@@ -195,6 +195,7 @@ fn update(old: u32, new: u32, settings: UpdateSettings) -> JobUpdate {
             instances,
         }),
         settings,
+        old_probe: None,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Decides from its HTTP requests during the watch period whether a new version is healthy.
+//! Decides from its probe, and from its HTTP requests during the watch period, whether a new version is healthy.
 
 use crate::requests::{FAILURES_MIN, Tally};
 use crate::timeouts;
@@ -34,6 +34,11 @@ fn certain_failures(outcomes: &Outcomes) -> Tally {
         requests: outcomes.total(),
         failures: outcomes.errors.saturating_add(outcomes.broken),
     }
+}
+
+/// Whether the results of the same probe of two versions show that the new one has lost the page.
+pub fn has_lost_page(old: ProbeResult, new: ProbeResult) -> bool {
+    old.has_succeeded() && new.is_page_missing()
 }
 
 impl Evidence {
@@ -80,7 +85,10 @@ impl Evidence {
         if certain_failures(&new).exceeds(tolerated) {
             return Verdict::Fails;
         }
-        let failures = Tally::of_failures(&new).failures;
+        // Only a success can show that the repeated failures of one client are its own fault.
+        let failures = Tally::of_failures(&new)
+            .failures
+            .saturating_add(new.repeated);
         let waiting = self.new.waiting();
         if new.succeeded > 0
             || failures == 0 && waiting == 0
@@ -124,6 +132,9 @@ mod tests {
             ("500x3", "200", 19, Undecided),
             ("500x3", "", 20, Fails),
             ("500x2", "200", 20, Passes),
+            ("500 repeatedx9", "200x100", 19, Undecided),
+            ("500 repeatedx9", "200x100", 20, Fails),
+            ("500 repeatedx9 200", "200x100", 20, Passes),
             ("500x3", "200 500", 20, Passes),
             ("abandonedx3 hangsx3", "200x100", 19, Undecided),
             ("abandonedx3 hangsx3", "200x100", 20, Fails),

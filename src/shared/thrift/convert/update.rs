@@ -95,7 +95,7 @@ pub fn update_settings(
             .map(|secs| secs.max(0).cast_unsigned()),
         overlap: settings.overlap.unwrap_or(switch),
         switch,
-        ignores_traffic: switch && settings.watch_traffic == Some(false),
+        ignores_traffic: settings.watch_traffic == Some(false),
     })
 }
 

@@ -102,10 +102,29 @@ fn worker_dies_within_the_time_of_the_watch(site: &Site<'_>) {
     );
 }
 
-fn warns(site: &Site<'_>, version: &str, warning: &str) {
+fn missing_pages_pass_only_with_a_check(site: &Site<'_>) {
+    let _visitors = site.start("one", "", 500, "GET /page");
+    let output = site.deploy("missing", "", 4);
+    assert_has(&output, &["the probe gets status 404, but got 200"]);
+    site.await_version("one");
+    let output = site.deploy("missing", "expose=Expose('http', {port}, check='/up')", 0);
+    assert_has(&output, &["some that worked before"]);
+    let note = site.await_message("requests_rejected", "firing");
+    assert_eq!(note["severity"], "note");
+    assert!(!note.to_string().contains("/page"), "{note}");
+    assert_has(&site.run("status"), &["healthy", "GET /page (status 404)"]);
+    assert_has(
+        &text(&site.world.client(&["doctor"])),
+        &["requests_rejected"],
+    );
+}
+
+fn loses_its_page(site: &Site<'_>, version: &str, reason: &str) {
     let fields = format!("{DOMAIN}, update_config=UpdateConfig(watch_secs=1)");
     site.deploy("one", &fields, 0);
-    assert_has(&site.deploy(version, &fields, 0), &[warning]);
+    let output = site.deploy(version, &fields, 4);
+    assert_has(&output, &[reason, "rolled back", "check='/health'"]);
+    site.await_version("one");
 }
 
 #[test]
@@ -113,32 +132,25 @@ fn probes_look_like_visitors() {
     run_cases(
         "releases-probes",
         &[
-            ("missing", |site| {
-                let _visitors = site.start("one", "", 500, "GET /page");
-                let output = site.deploy("missing", "", 0);
-                assert_has(
-                    &output,
-                    &[
-                        "some that worked before",
-                        "the probe gets status 404, but got 200",
-                    ],
-                );
-                let note = site.await_message("requests_rejected", "firing");
-                assert_eq!(note["severity"], "note");
-                assert!(!note.to_string().contains("/page"), "{note}");
-                assert_has(&site.run("status"), &["healthy", "GET /page (status 404)"]);
-                assert_has(
-                    &text(&site.world.client(&["doctor"])),
-                    &["requests_rejected"],
-                );
+            ("missing", missing_pages_pass_only_with_a_check),
+            ("circle", |site| {
+                loses_its_page(site, "circle", "in a circle")
             }),
-            ("circle", |site| warns(site, "circle", "in a circle")),
-            ("away", |site| warns(site, "away", "to an internal address")),
-            ("port", |site| warns(site, "port", "to an internal address")),
+            ("away", |site| {
+                loses_its_page(site, "away", "to an internal address")
+            }),
+            ("port", |site| {
+                loses_its_page(site, "port", "to an internal address")
+            }),
             ("alone", |site| {
                 let fields = format!("{DOMAIN}, data='d'");
                 site.deploy("one", &fields, 0);
-                let output = site.deploy("localhost", &fields, 0);
+                assert_has(
+                    &site.deploy("localhost", &fields, 4),
+                    &["allows its host name"],
+                );
+                site.await_version("one");
+                let output = site.deploy("localhost", &format!("{fields}, {UNWATCHED}"), 0);
                 assert_has(
                     &output,
                     &[
@@ -163,10 +175,10 @@ fn probes_look_like_visitors() {
                     &["(as django.example.com) returned status 500"],
                 );
                 // The later probes must pass too, with whichever name the first one did.
-                for version in ["two-domain", "localhost"] {
+                for (version, check) in [("two-domain", "/up"), ("localhost", "/local")] {
                     site.deploy(
                         version,
-                        &format!("{DOMAIN}, expose=Expose('http', {{port}}, check='/up')"),
+                        &format!("{DOMAIN}, expose=Expose('http', {{port}}, check='{check}')"),
                         0,
                     );
                     assert_eq!(site.get("/").1, version);

@@ -65,7 +65,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return int(argument)
         if self.path in FIXED_STATUSES:
             return FIXED_STATUSES[self.path]
-        statuses = {"missing": 404, "circle": 301, "away": 302}
+        statuses = {"missing": 200 if self.path == "/up" else 404, "circle": 301, "away": 302}
         return 500 if self.is_broken() else statuses.get(behavior, 200)
 
     def begin(self, status, **headers):

@@ -2,14 +2,21 @@ mod table;
 
 use super::*;
 use aurora_base::clock::Instant;
-use aurora_model::{KnownRequests, RequestEnd, Traffic};
+use aurora_model::{ClientHash, KnownRequests, RequestEnd, Traffic};
 use std::time::Duration;
 
 /// Parses the results of a request that has succeeded before, such as `200x3 500 hangs`.
 pub(crate) fn traffic(text: &str) -> Traffic {
     let mut known = KnownRequests::default();
-    known.classify(b"GET /page", RequestEnd::Response(200), Duration::ZERO);
-    known.classify(b"GET /page", RequestEnd::Response(404), Duration::ZERO);
+    let (regular, other) = (ClientHash(0), ClientHash(1));
+    for (client, status) in [(regular, 200), (regular, 404), (other, 500)] {
+        known.classify(
+            b"GET /page",
+            client,
+            RequestEnd::Response(status),
+            Duration::ZERO,
+        );
+    }
     let mut all = Traffic::default();
     for word in text.split_whitespace() {
         let (result, count) = word.split_once('x').unwrap_or((word, "1"));
@@ -21,7 +28,7 @@ pub(crate) fn traffic(text: &str) -> Traffic {
         let end = match result {
             "hangs" => None,
             "abandoned" => Some(RequestEnd::GivenUp),
-            "closed" | "unknown" => Some(RequestEnd::Closed),
+            "closed" | "repeated" | "unknown" => Some(RequestEnd::Closed),
             "truncated" => Some(RequestEnd::Truncated(200)),
             status => {
                 one = Traffic::of_response(status.parse().unwrap());
@@ -33,10 +40,11 @@ pub(crate) fn traffic(text: &str) -> Traffic {
         } else {
             "GET /page"
         };
+        let client = if result == "repeated" { other } else { regular };
         one.classified = end.map(|end| {
             known
                 .clone()
-                .classify(request.as_bytes(), end, Duration::ZERO)
+                .classify(request.as_bytes(), client, end, Duration::ZERO)
         });
         (0..count.parse().unwrap()).for_each(|_| all += one);
     }

@@ -8,6 +8,7 @@ mod level_6;
 mod level_7;
 mod level_8;
 mod level_9;
+mod old_probe;
 mod restore_record;
 mod settings;
 
@@ -355,6 +356,7 @@ fn update(strategy: UpdateStrategy) -> Arc<JobUpdate> {
             ignores_traffic: false,
             switch: false,
         },
+        old_probe: None,
     })
 }
 

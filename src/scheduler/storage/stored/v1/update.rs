@@ -196,6 +196,7 @@ impl Reader {
                 .map(|group| self.instances(group))
                 .transpose()?,
             settings: update.settings.into_model()?,
+            old_probe: None,
         })
     }
 

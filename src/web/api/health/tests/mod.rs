@@ -165,6 +165,7 @@ impl Cluster {
                 overlap: true,
                 ..aurora_model::UpdateSettings::default()
             },
+            old_probe: None,
         });
         let event = UpdateEvent {
             at: at(0),

@@ -2,7 +2,7 @@
 
 use super::series::{Case, Request};
 use crate::requests::{Incident, RequestLog};
-use crate::update::{Evidence, Verdict};
+use crate::update::{Evidence, Verdict, has_lost_page};
 use aurora_base::clock::Instant;
 use aurora_model::{KnownRequests, Outcomes, ProbeResult, RequestEnd, Traffic};
 use std::time::Duration;
@@ -33,7 +33,7 @@ fn counts(mut requests: Vec<Request>, hosts: usize) -> Vec<Count> {
     let mut known = vec![KnownRequests::default(); hosts];
     let mut counts = Vec::new();
     for request in &requests {
-        let host = (request.visitor * 1e6) as usize % hosts;
+        let host = request.client.0 as usize % hosts;
         let is_new = request.at >= 0.0;
         let waited = Duration::from_secs_f64(request.duration);
         let is_delayed = waited >= Traffic::DELAY;
@@ -60,8 +60,12 @@ fn counts(mut requests: Vec<Request>, hosts: usize) -> Vec<Count> {
             RequestEnd::GivenUp => traffic.expired = 1,
         }
         traffic.durations.record(waited, traffic.responses);
-        traffic.classified =
-            Some(known[host].classify(request.line.as_bytes(), request.end, waited));
+        traffic.classified = Some(known[host].classify(
+            request.line.as_bytes(),
+            request.client,
+            request.end,
+            waited,
+        ));
         let at = request.at + request.duration;
         counts.push(Count {
             at,
@@ -74,18 +78,19 @@ fn counts(mut requests: Vec<Request>, hosts: usize) -> Vec<Count> {
     counts
 }
 
+fn probe(case: &Case, at: f64) -> ProbeResult {
+    ProbeResult {
+        status: case.home_page(at),
+        is_loop: false,
+    }
+}
+
 /// Returns the second in which the watch rolls back, if it does.
 fn watch(case: &Case, counts: &[Count], hosts: usize) -> Option<f64> {
-    let probe = |at| {
-        Some(ProbeResult {
-            status: case.home_page(at),
-            is_loop: false,
-        })
-    };
     let mut evidence = Evidence {
-        probes_home_page: true,
-        old_probe: probe(-1.0),
-        new_probe: probe(0.0),
+        probes_home_page: !case.has("check"),
+        old_probe: Some(probe(case, -1.0)),
+        new_probe: Some(probe(case, 0.0)),
         ..Evidence::default()
     };
     let (before, after) = counts.split_at(counts.partition_point(|it| it.at < 0.0));
@@ -126,6 +131,11 @@ impl Replay {
 
 /// Even seeds have one host, and odd ones three.
 pub(super) fn replay(case: &Case, seed: u64, visits_per_minute: f64) -> Replay {
+    let mut replay = Replay::default();
+    if !case.has("check") && has_lost_page(probe(case, -1.0), probe(case, 0.0)) {
+        replay.react(Reaction::Rollback, 0.0);
+        return replay;
+    }
     let hosts = if seed.is_multiple_of(2) { 1 } else { 3 };
     let history = (3_600.0 / visits_per_minute).max(900.0);
     let until = if matches!(case.kind, "broken" | "impaired") {
@@ -134,7 +144,6 @@ pub(super) fn replay(case: &Case, seed: u64, visits_per_minute: f64) -> Replay {
         2.0 * history
     };
     let counts = counts(case.series(seed, visits_per_minute, -history, until), hosts);
-    let mut replay = Replay::default();
     if case.is_watched()
         && let Some(at) = watch(case, &counts, hosts)
     {

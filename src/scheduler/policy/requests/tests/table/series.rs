@@ -1,7 +1,7 @@
 //! Reads `cases.txt`, and expands a case into a series of requests.
 
 use aurora_base::rng::Rng;
-use aurora_model::{RequestEnd, Traffic};
+use aurora_model::{ClientHash, RequestEnd, Traffic};
 
 /// Seconds after which a visitor leaves a page that does not load. Every tenth is impatient.
 const PATIENCE: [f64; 2] = [45.0, 5.0];
@@ -14,8 +14,8 @@ pub(super) struct Request {
     pub(super) at: f64,
     /// The method and the path.
     pub(super) line: String,
-    /// A number from 0 to 1 for the sender. It decides whether that is in a share, and which host it uses.
-    pub(super) visitor: f64,
+    /// The sender, which always uses the same host.
+    pub(super) client: ClientHash,
     pub(super) duration: f64,
     pub(super) end: RequestEnd,
 }
@@ -98,8 +98,12 @@ impl Case {
         self.lines.iter().filter(move |it| it.0[0] == keyword)
     }
 
+    pub(super) fn has(&self, keyword: &str) -> bool {
+        self.lines(keyword).next().is_some()
+    }
+
     pub(super) fn is_watched(&self) -> bool {
-        self.kind != "healthy" && self.lines("stops-first").next().is_none()
+        self.kind != "healthy" && !self.has("stops-first")
     }
 
     /// Returns when the new version begins to differ.
@@ -129,9 +133,10 @@ impl Case {
         let mut series = Series {
             case: self,
             rng: Rng::from_seed(seed),
+            client: ClientHash(0),
             requests: Vec::new(),
         };
-        let is_night = self.lines("night").next().is_some();
+        let is_night = self.has("night");
         let mut at = from;
         while at < until {
             if at < 0.0 || !is_night {
@@ -143,7 +148,8 @@ impl Case {
             }
             at -= (1.0 - series.rng.unit()).ln() * 60.0 / visits_per_minute;
         }
-        for client in self.lines("client") {
+        for (client, number) in self.lines("client").zip(1_000_000..) {
+            series.client = ClientHash(number);
             series.run_client(client, from, until);
         }
         series.requests
@@ -153,10 +159,13 @@ impl Case {
 struct Series<'a> {
     case: &'a Case,
     rng: Rng,
+    /// The sender of the next requests.
+    client: ClientHash,
     requests: Vec<Request>,
 }
 
 impl Series<'_> {
+    /// `visitor` is a number from 0 to 1 that decides whether the request is in a share.
     fn send(&mut self, at: f64, method: &str, path: &str, visitor: f64, patience: f64) -> &Request {
         let mut lines = self.case.lines.iter();
         let answer = lines.find(|it| it.answers(at, method, path) && it.applies(at, visitor));
@@ -173,11 +182,12 @@ impl Series<'_> {
             Some(status) => RequestEnd::Response(status.parse().unwrap()),
         };
         let mut push = |duration, end| {
-            let line = format!("{method} {path}");
+            // Like the forwarder, leave out the query.
+            let line = format!("{method} {}", path.split('?').next().unwrap());
             self.requests.push(Request {
                 at,
                 line,
-                visitor,
+                client: self.client,
                 duration,
                 end,
             });
@@ -196,6 +206,7 @@ impl Series<'_> {
 
     fn visit(&mut self, at: f64) {
         let visitor = self.rng.unit();
+        self.client = ClientHash((visitor * 1e6) as u32);
         let patience = PATIENCE[usize::from(self.rng.below(10) == 0)];
         // Few visitors open the same post.
         let page = match self.rng.below(10) {
