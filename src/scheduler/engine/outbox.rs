@@ -210,14 +210,15 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
     }
 }
 
-/// Whether a task runs a version that its update has yet to prove.
+/// Whether a task runs a version that its update has yet to prove, or runs on a host that a drain has yet to prove.
 fn is_on_trial(task: &ScheduledTask, tables: &Tables) -> bool {
     // Only HTTP ports use the flag.
     if !task.config.runtime.has_http_port() && task.config.runtime.domains.is_empty() {
         return false;
     }
     let Some(record) = tables.updates().active_of(task.job()) else {
-        return false;
+        // A drain's replacement must serve as well as the task that it would stop.
+        return task.is_secondary;
     };
     let update = record.update();
     // A scale-up adds instances of a version that the job already runs, so there is nothing to prove.

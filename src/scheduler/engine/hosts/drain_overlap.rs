@@ -24,8 +24,6 @@ pub(super) enum Progress {
     Waiting(DrainHold),
     /// The replacement takes over.
     Ready,
-    /// The replacement has found no host beside the old task.
-    Unplaced,
 }
 
 /// Returns the settings with which the task's version was deployed, if they replace it side by side.
@@ -116,17 +114,17 @@ impl Engine {
             .context
             .ages
             .of(now, new.last_event_at().unwrap_or_default());
-        let is_serving = |task: &ScheduledTask| {
-            let host = task.agent.as_ref().and_then(|it| self.leader.hosts.get(it));
-            task.status == ScheduleStatus::Running
-                && host.is_some_and(|it| it.connected)
-                && !self.is_reported_unready(task)
-        };
-        if is_serving(new) && age >= settings.min_wait() {
-            return Some(Progress::Ready);
+        let host = new.agent.as_ref().and_then(|it| self.leader.hosts.get(it));
+        if host.is_some_and(|it| it.connected) && !self.is_down(new) {
+            if self.is_handover_due(old, age, settings) {
+                return Some(Progress::Ready);
+            }
+            return Some(Progress::Waiting(DrainHold::Replacement));
         }
+        // Stopping `old` would not help, because the room of a draining host is of no use.
         if new.status == ScheduleStatus::Pending && age >= timeouts::OVERLAP_PENDING_MAX {
-            return Some(Progress::Unplaced);
+            let reason = "its replacement has found no host".to_owned();
+            return Some(Progress::Waiting(DrainHold::Blocked(reason)));
         }
         let previous = new.ancestor.as_ref().and_then(|it| tables.task(it));
         let has_failed = |it: &&Arc<ScheduledTask>| {

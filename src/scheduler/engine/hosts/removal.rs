@@ -118,11 +118,11 @@ pub(crate) fn remove(step: &mut Step<'_>, removal: &HostRemoval) -> Result<Reply
         let (job, instance) = pin.key();
         step.apply(Op::RemoveDataPin { job, instance });
     }
-    super::maintenance::remove_request(step, &removal.host);
     for task in &found.tasks {
         let reason = Reason::new(Cause::AgentLost, "Its host was removed.").by(&removal.user);
         step.transition(&task.id, ScheduleStatus::Lost, reason);
     }
+    super::maintenance::remove_request(step, &removal.host);
     if step.tables.host(&removal.host).is_some() {
         step.apply(Op::RemoveHost { host: host() });
     }

@@ -1,11 +1,15 @@
 //! A drain of a service that deploys side by side.
 
 use super::maintenance::{drain, mode};
+use super::readiness::exposed;
 use super::temporary::{cluster, hosts, join};
 use super::updates::{settings, start};
 use super::world::{World, config, key, kill};
 use crate::command::Command;
-use aurora_model::{MaintenanceMode, ScheduleStatus as S, TaskState, UpdateSettings};
+use aurora_model::{
+    AgentId, MaintenanceMode, ScheduleStatus as S, TaskConfig, TaskState, UpdateSettings,
+};
+use aurora_protocol::driver::{DriverCommand, DriverEvent};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -13,16 +17,16 @@ const WATCH: Duration = Duration::from_secs(20);
 
 /// A service on host `a`, beside the empty host `b`.
 fn deployed(overlap: bool, instances: u32) -> World {
+    deployed_with(config("j", |it| it.is_service = true), overlap, instances)
+}
+
+fn deployed_with(config: TaskConfig, overlap: bool, instances: u32) -> World {
     let mut world = cluster(&["a"]);
     let settings = UpdateSettings {
         overlap,
         ..settings(2)
     };
-    world.started(&start(
-        config("j", |it| it.is_service = true),
-        instances,
-        settings,
-    ));
+    world.started(&start(config, instances, settings));
     world.run_all();
     wait(&mut world, WATCH);
     assert!(world.tables().updates().active().next().is_none());
@@ -41,6 +45,12 @@ fn draining(instances: u32) -> World {
 fn wait(world: &mut World, time: Duration) {
     world.pass(time);
     world.run_until_idle();
+}
+
+fn failure(world: &World) -> String {
+    let (tables, holds) = (world.tables(), world.engine.view().drain_holds);
+    let hold = holds.of(&tables, tables.active_instance(&key("j"), 0).unwrap());
+    hold.unwrap().failure().unwrap().to_owned()
 }
 
 fn replacements(world: &World) -> Vec<S> {
@@ -84,9 +94,7 @@ fn failing_replacement_keeps_the_old_task_until_the_drain_is_forced() {
     let mut world = draining(1);
     world.transition_all(TaskState::Starting, TaskState::Failed);
     world.run_until_idle();
-    let (tables, holds) = (world.tables(), world.engine.view().drain_holds);
-    let hold = holds.of(&tables, tables.active_instance(&key("j"), 0).unwrap());
-    assert!(hold.unwrap().failure().unwrap().contains("has failed on b"));
+    assert!(failure(&world).contains("has failed on b"));
     world.submit(&drain(&["a"], 0));
     world.run_all();
     assert_eq!(hosts(&world, "j"), ["b"]);
@@ -114,4 +122,33 @@ fn kill_of_the_job_ends_the_replacement_too() {
     world.submit(&kill("j"));
     world.run_until_idle();
     assert_eq!(world.statuses(&key("j")), [S::Killed, S::Killed]);
+}
+
+#[test]
+fn old_task_stays_while_its_replacement_finds_no_host() {
+    let mut world = deployed(true, 1);
+    // The forecast counts on this host, but placement skips it.
+    let event = DriverEvent::AgentDisconnected(AgentId::new("b"));
+    world.engine.handle_driver(world.now, event);
+    world.submit(&drain(&["a"], 3_600));
+    world.run_until_idle();
+    wait(&mut world, Duration::from_secs(120));
+    assert_eq!(hosts(&world, "j"), ["a"]);
+    assert_eq!(replacements(&world), [S::Pending]);
+    assert_eq!(failure(&world), "its replacement has found no host");
+}
+
+#[test]
+fn replacement_of_an_http_service_is_on_trial() {
+    let mut config = exposed(8000, 0);
+    config.runtime.expose[0].is_http = true;
+    config.job = key("j");
+    let mut world = deployed_with(config, true, 1);
+    world.submit(&drain(&["a"], 3_600));
+    while world.orders.is_empty() {
+        world.pass(Duration::from_millis(100));
+        world.turn();
+        world.learn();
+    }
+    assert!(matches!(&world.orders[0], DriverCommand::Launch { order, .. } if order.is_on_trial));
 }

@@ -17,7 +17,8 @@ use super::super::commands::check_quota;
 use super::super::step::{Reason, Step};
 use super::view::UpdatedJob;
 use aurora_model::{
-    Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateStatus,
+    Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateSettings,
+    UpdateStatus,
 };
 use aurora_policy::quota::Consumption;
 use aurora_policy::update::{Availability, InjectedBug, JobView, overlap_conflict};
@@ -25,7 +26,23 @@ use aurora_storage::{Op, Tables, UpdateRecord};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::timeouts;
+use crate::{Engine, timeouts};
+
+impl Engine {
+    pub(crate) fn is_down(&self, task: &ScheduledTask) -> bool {
+        task.status != ScheduleStatus::Running || self.is_reported_unready(task)
+    }
+
+    /// Whether a replacement that has been up for `age` takes over. If `old` is down, waiting would prolong an outage.
+    pub(crate) fn is_handover_due(
+        &self,
+        old: &ScheduledTask,
+        age: Duration,
+        settings: &UpdateSettings,
+    ) -> bool {
+        self.is_down(old) || age >= settings.min_wait()
+    }
+}
 
 impl UpdatedJob<'_> {
     /// Returns the task that the updater must look at, given the one that represents the instance.
@@ -69,19 +86,15 @@ impl UpdatedJob<'_> {
         if self.availability(new) != Availability::Up && !InjectedBug::HandOverUnready.is_on() {
             return false;
         }
-        // The old task does not serve, so waiting would prolong an outage.
-        if old.status != ScheduleStatus::Running || self.engine.is_reported_unready(old) {
-            return true;
-        }
         // In a rollback, `old` runs the rejected version, so hand over without the minimum wait.
         if self.record.status() == UpdateStatus::RollingBack {
             return true;
         }
         let settings = &self.record.update().settings;
         if settings.switch {
-            return self.is_batch_ready();
+            return self.engine.is_down(old) || self.is_batch_ready();
         }
-        age >= settings.min_wait()
+        self.engine.is_handover_due(old, age, settings)
     }
 
     /// Whether `old` must stop to make room for its pending replacement.
