@@ -13,8 +13,7 @@ use crate::placement::revocable::Revocable;
 use crate::step::{Reason, Step};
 use aurora_base::clock::Now;
 use aurora_model::{
-    AgentId, Cause, JobKey, NamedPorts, Resources, ScheduleStatus, ScheduledTask, TaskId,
-    TaskReport, TaskState,
+    AgentId, Cause, JobKey, Resources, ScheduleStatus, ScheduledTask, TaskId, TaskReport, TaskState,
 };
 use aurora_policy::lifecycle;
 use aurora_policy::placement::{AgentHost, Demand, evaluate};
@@ -106,6 +105,25 @@ pub(crate) fn yields_to_ancestor(tables: &Tables, task: &ScheduledTask) -> bool 
         && ancestor.is_some_and(|ancestor| lifecycle::is_presumed_lost(ancestor))
 }
 
+/// Returns the reported task and its replacement, if the task was given up on this agent and can still be taken back.
+fn reinstatable(
+    tables: &Tables,
+    agent: &AgentId,
+    report: &TaskReport,
+) -> Option<(ScheduledTask, Arc<ScheduledTask>)> {
+    let task = tables.task(&report.task)?;
+    if task.agent.as_ref() != Some(agent) || !lifecycle::is_presumed_lost(task) {
+        return None;
+    }
+    let replacement = tables.active_instance(task.job(), task.instance)?;
+    // Earlier replacements may have gone to hosts that were cut off as well.
+    let ancestor = |it: &ScheduledTask| tables.task(it.ancestor.as_ref()?);
+    let mut lost = successors(ancestor(replacement), |it| ancestor(it))
+        .take_while(|it| lifecycle::is_presumed_lost(it));
+    (yields_to_ancestor(tables, replacement) && lost.any(|it| it.id == task.id))
+        .then(|| (ScheduledTask::clone(task), Arc::clone(replacement)))
+}
+
 /// Makes a stray RUNNING again and drops its replacement, if that is possible.
 pub(crate) fn reinstate(
     step: &mut Step<'_>,
@@ -113,58 +131,24 @@ pub(crate) fn reinstate(
     agent_host: &AgentHost,
     report: &TaskReport,
 ) {
-    let Some(task) = step.tables.task(&report.task).cloned() else {
-        return;
-    };
-    let active = step.tables.active_instance(task.job(), task.instance);
-    let Some(replacement) = active.cloned() else {
-        return;
-    };
     if report.state == TaskState::Running
-        && task.agent.as_ref() == Some(&agent_host.agent)
-        && replacement.ancestor.as_ref() == Some(&task.id)
-        && yields_to_ancestor(&step.tables, &replacement)
+        && let Some((mut task, replacement)) = reinstatable(&step.tables, &agent_host.agent, report)
         && fits(step, revocable, agent_host, &task)
     {
-        let task = ScheduledTask {
-            host: Some(agent_host.host.clone()),
-            ..ScheduledTask::clone(&task)
-        };
+        task.host = Some(agent_host.host.clone());
         take_back(step, &task, &replacement);
     }
 }
 
 /// Makes a lost run RUNNING again if `report` has its result, so that its unplaced replacement does not repeat it.
 pub(crate) fn reinstate_for_result(step: &mut Step<'_>, agent: &AgentId, report: &TaskReport) {
-    if !matches!(report.state, TaskState::Failed | TaskState::Finished)
-        || InjectedBug::DropLateResults.is_on()
+    if matches!(report.state, TaskState::Failed | TaskState::Finished)
+        && let Some((mut task, replacement)) = reinstatable(&step.tables, agent, report)
+        && !task.config.is_service
+        && !InjectedBug::DropLateResults.is_on()
     {
-        return;
-    }
-    let tables = &step.tables;
-    let is_lost_run = |task: &&Arc<ScheduledTask>| {
-        !task.config.is_service
-            && task.agent.as_ref() == Some(agent)
-            && lifecycle::is_presumed_lost(task)
-    };
-    let Some(task) = tables.task(&report.task).filter(is_lost_run) else {
-        return;
-    };
-    let replacement = tables.active_instance(task.job(), task.instance);
-    let Some(replacement) = replacement.filter(|it| yields_to_ancestor(tables, it)) else {
-        return;
-    };
-    // Earlier replacements may have gone to hosts that were cut off as well.
-    let ancestor = |it: &ScheduledTask| tables.task(it.ancestor.as_ref()?);
-    let mut lost = successors(ancestor(replacement), |it| ancestor(it))
-        .take_while(|it| lifecycle::is_presumed_lost(it));
-    if lost.any(|it| it.id == task.id) {
         // Other tasks may have its ports by now.
-        let task = ScheduledTask {
-            ports: NamedPorts::new(),
-            ..ScheduledTask::clone(task)
-        };
-        let replacement = Arc::clone(replacement);
+        task.ports.clear();
         take_back(step, &task, &replacement);
     }
 }
