@@ -6,7 +6,7 @@
 use aurora_model::{AgentId, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_policy::age::Age;
 use aurora_policy::update::InjectedBug;
-use aurora_protocol::usage::STABLE_RUN;
+use aurora_protocol::usage::{FAILURE_WINDOW, STABLE_RUN};
 use aurora_storage::Tables;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +18,8 @@ const VISITED_MAX: usize = 100;
 #[derive(Debug)]
 pub struct FailedHost<'a> {
     pub task: &'a Arc<ScheduledTask>,
+    /// The number of failures there since a task has last worked.
+    pub count: usize,
     /// Whether any other host is better, even one that has an instance of the job.
     pub is_avoided: bool,
 }
@@ -27,7 +29,7 @@ pub struct FailedHost<'a> {
 pub struct FailedHosts<'a> {
     /// The latest failure comes first.
     pub hosts: Vec<FailedHost<'a>>,
-    /// A task that runs or has worked on a host without a failure.
+    /// A task that runs or has worked on a host without a recent failure.
     pub working: Option<&'a Arc<ScheduledTask>>,
 }
 
@@ -82,12 +84,23 @@ impl<'a> FailedHosts<'a> {
                     .iter()
                     .all(|it| it.last_event_at() > task.last_event_at());
             let is_avoided = !config.is_service || count > 1 && !has_recovered;
-            hosts.extend((count > 0).then_some(FailedHost { task, is_avoided }));
+            hosts.extend((count > 0).then_some(FailedHost {
+                task,
+                count,
+                is_avoided,
+            }));
         }
+        let is_recent = |task: &ScheduledTask| task.last_event_at().map(age) < Some(FAILURE_WINDOW);
+        let recent = failures.iter().copied().filter(|it| is_recent(it));
+        let failing = BTreeSet::from_iter(
+            recent
+                .chain(hosts.iter().map(|it| it.task))
+                .map(|it| &it.agent),
+        );
         let running = active.iter().filter(|it| is_running_service(it));
         let working = running
             .chain(&worked)
-            .find(|it| !seen.contains(&it.agent))
+            .find(|it| !failing.contains(&it.agent))
             .copied();
         Self { hosts, working }
     }

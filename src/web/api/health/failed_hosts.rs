@@ -4,9 +4,9 @@
 use super::cluster::list;
 use super::state::{CauseKind, JobCause};
 use aurora_base::clock::Timestamp;
-use aurora_engine::view::FailedHosts;
+use aurora_engine::view::{FailedHost, FailedHosts};
 use aurora_policy::update::is_same_config;
-use aurora_protocol::usage::FAILURE_WINDOW;
+use aurora_protocol::usage::{FAILURE_WINDOW, LOOP_FAILURES};
 use aurora_storage::{JobKind, JobRecord, JobState, Tables};
 use aurora_thrift::api;
 
@@ -22,15 +22,23 @@ pub(super) fn cause(now: Timestamp, tables: &Tables, record: &JobRecord) -> Opti
         .filter(|it| is_same_config(current, &it.config))?
         .config;
     let FailedHosts { mut hosts, working } = FailedHosts::of(tables, config, &|at| now.since(at));
-    hosts.retain(|it| {
-        let is_recent = now.since(it.task.last_event_at().unwrap_or_default()) < FAILURE_WINDOW;
-        (it.is_avoided || is_recent)
-            && it
-                .task
+    // A single failure may have had any cause. Between the runs of a rare job, nobody would see it within the hour.
+    let last_runs = tables.job(job)?.ended().rev().take(LOOP_FAILURES);
+    let last_runs = Vec::from_iter(last_runs.filter(|_| !config.is_service).map(|(_, id)| id));
+    hosts.retain(
+        |FailedHost {
+             task,
+             count,
+             is_avoided,
+         }| {
+            let is_recent = now.since(task.last_event_at().unwrap_or_default()) < FAILURE_WINDOW;
+            let is_known = task
                 .host
                 .as_ref()
-                .is_some_and(|it| tables.host(it).is_some())
-    });
+                .is_some_and(|it| tables.host(it).is_some());
+            is_known && (*is_avoided && *count > 1 || is_recent || last_runs.contains(&&task.id))
+        },
+    );
     let failed = hosts.first()?.task;
     let summary = format!(
         "failed on host {}, but works on {}",
@@ -52,7 +60,8 @@ pub(crate) fn notes(now: Timestamp, tables: &Tables) -> Vec<api::Problem> {
             _ => String::new(),
         };
         let remedy = format!(
-            "Read 'aurora logs --history {job}'. Install what the host lacks, or exclude it with a constraint.{retry}"
+            "Read 'aurora logs --history {job}'. If the host lacks something, install that, or exclude \
+             the host with a constraint.{retry}"
         );
         let detail = "new tasks prefer the other hosts".to_owned();
         Some(crate::inspection::note(
