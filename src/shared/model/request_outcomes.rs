@@ -60,7 +60,7 @@ pub struct Outcomes {
     /// in the total, and only keep a problem open: a host that has rebooted no longer knows the pages that are broken.
     pub unknown_failures: u64,
     /// Failures of the client that also had the previous failure, on a path that has worked for other clients. They are
-    /// not in the total. Status 503 is left out, because it may be maintenance.
+    /// not in the total.
     pub repeated: u64,
 }
 
@@ -115,7 +115,8 @@ struct Slot {
     fingerprint: u32,
     /// The client of the latest success.
     client: ClientHash,
-    /// A bit for each of the last eight successes, set if the success before it had another client.
+    /// A bit for each of the last eight successes and repeated failures, set for a success after that of another
+    /// client.
     client_changes: u8,
     /// A bit for each of the last eight successes, set if that response was delayed. Clients abandon long polls and
     /// slow reports even if the service works.
@@ -204,9 +205,13 @@ impl KnownRequests {
         }
         let has_failed = outcomes.errors + outcomes.broken + outcomes.given_up > 0;
         if has_failed && self.failed_client.replace(client) == Some(client) && has_other_clients {
+            // The main caller of a broken path must not be excused for good by another client's earlier success.
+            if let Some(at) = bucket.position(fingerprint) {
+                bucket.0[at].client_changes <<= 1;
+            }
             return Outcomes {
                 unknown_failures: end.is_server_fault().into(),
-                repeated: (outcomes.unavailable == 0).into(),
+                repeated: 1,
                 ..Outcomes::default()
             };
         }
@@ -268,7 +273,8 @@ mod tests {
         // Each letter is a client. The first list succeeds, and the second one fails.
         for (succeeding, failing, counted) in [
             ("a", "bbbb", 1),
-            ("abbbbbbbb", "bbbb", 1),
+            ("abbbbb", "bbbb", 1),
+            ("abbbbbbbb", "bbbb", 3),
             ("a", "bcbc", 4),
             ("a", "bbab", 3),
             ("b", "bbbb", 4),

@@ -103,7 +103,8 @@ pub(super) fn describe_lost_page(
     let check = runtime.site().and_then(|it| it.check.as_deref());
     format!(
         "the new version has lost the page {}: {}. If that is intended, give the port a `check` with a path that \
-         works, as in Expose(..., check='/health')",
+         works, as in Expose(..., check='/health'). If the old version has lost the page too, run 'aurora restart' \
+         first",
         check.unwrap_or("/"),
         describe_probe(Some(old), new, runtime)
     )

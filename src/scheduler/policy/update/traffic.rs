@@ -51,15 +51,20 @@ impl Evidence {
         new.has_failed() && !old.has_failed() || new.is_misconfigured() && !old.is_misconfigured()
     }
 
-    /// Returns the number of 503 responses that do not count against the new version. A script may turn maintenance on
-    /// just before the deploy, so only a response during the update can rule that out.
-    pub fn possible_maintenance(&self) -> u64 {
+    /// Whether status 503 does not count against the new version. A script may turn maintenance on just before the
+    /// deploy, so only a response during the update can rule that out.
+    fn may_be_in_maintenance(&self) -> bool {
         let serves_home_page =
             self.probes_home_page && self.new_probe.is_some_and(|it| it.status < 400);
-        if self.old.unavailable == 0 && (self.has_old_responded || serves_home_page) {
-            0
-        } else {
+        self.old.unavailable > 0 || !(self.has_old_responded || serves_home_page)
+    }
+
+    /// Returns the number of 503 responses that do not count against the new version.
+    pub fn possible_maintenance(&self) -> u64 {
+        if self.may_be_in_maintenance() {
             self.new.outcomes().unavailable
+        } else {
+            0
         }
     }
 
@@ -67,6 +72,9 @@ impl Evidence {
     pub fn new_outcomes(&self) -> Outcomes {
         let mut outcomes = self.new.outcomes();
         outcomes.errors = outcomes.errors.saturating_sub(self.possible_maintenance());
+        if self.may_be_in_maintenance() && self.new.unavailable > 0 {
+            outcomes.repeated = 0;
+        }
         outcomes
     }
 
