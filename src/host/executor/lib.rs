@@ -44,6 +44,7 @@ mod mustache;
 pub mod network;
 pub mod os;
 pub mod paths;
+mod pids;
 mod probe;
 mod process_setup;
 pub mod readiness;

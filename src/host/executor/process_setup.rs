@@ -57,6 +57,9 @@ impl ProcessSetup {
         if order.runtime.backup.is_some() && root.has_own_root() {
             nix::unistd::sethostname(super::backup::host_name(order))?;
         }
+        if root.has_own_root() {
+            super::pids::randomize()?;
+        }
         let namespace = root.enter(&order.identity, self.image.as_ref(), network_files)?;
         if let Some(namespace) = &namespace {
             order.identity.clone_from(&namespace.user);

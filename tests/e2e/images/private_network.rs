@@ -371,6 +371,33 @@ fn image_with_an_init_system_is_process_1() {
 }
 
 #[test]
+fn tasks_start_at_different_pids_in_a_system_container() {
+    let Some(engine) = engine::start("pids") else {
+        return;
+    };
+    let world = start_scheduler("container-pids");
+    let _agent = Agent::start(&world, "mount --bind -o ro /proc/sys /proc/sys");
+    let image = format!("image='{}', network='host'", engine.name());
+    for (name, fields) in [("isolated", "isolate=True"), ("image", &image)] {
+        // The PID of a child, as most programs have a wrapper.
+        let command = r#"'sh -c "echo pid \\$\\$"; true'"#;
+        create(
+            &world,
+            name,
+            &format!("{fields}, instances=4, command={command}"),
+        );
+        let mut pids = Vec::new();
+        wait("all PIDs", || {
+            let output = text(&world.client(&["logs", "--history", &key(name)]));
+            let lines = output.lines().filter_map(|it| it.split_once("pid "));
+            pids = lines.map(|it| it.1.to_owned()).collect();
+            pids.len() == 4
+        });
+        assert!(pids.iter().any(|it| *it != pids[0]), "{name}: {pids:?}");
+    }
+}
+
+#[test]
 fn image_waits_for_a_host_that_can_run_it() {
     if !require_root() {
         return;

@@ -5,7 +5,7 @@ use nix::errno::Errno;
 use nix::libc;
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::waitpid;
+use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::{ForkResult, Gid, Pid, Uid, getpid, getppid, pause};
 use rustix::process::{PidfdFlags, pidfd_open};
 use std::fs::{self, File};
@@ -87,6 +87,20 @@ pub(crate) fn unshare_cgroup_namespace() -> io::Result<()> {
 pub(crate) fn unshare_pid_namespace() -> io::Result<()> {
     // SAFETY: this flag affects neither memory nor descriptors.
     Errno::result(unsafe { libc::unshare(libc::CLONE_NEWPID) })?;
+    Ok(())
+}
+
+/// Uses up the next PID, with a child that copies nothing and exits at once.
+pub(crate) fn skip_pid() -> io::Result<()> {
+    extern "C" fn exit(_: *mut libc::c_void) -> libc::c_int {
+        0
+    }
+    let mut stack = [0_u128; 512];
+    let top = stack.as_mut_ptr_range().end.cast();
+    let flags = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_FILES | libc::CLONE_FS;
+    // SAFETY: the child touches only its own aligned stack, and this process is suspended until it has exited.
+    let child = Errno::result(unsafe { libc::clone(exit, top, flags, std::ptr::null_mut()) })?;
+    waitpid(Pid::from_raw(child), Some(WaitPidFlag::__WALL))?;
     Ok(())
 }
 

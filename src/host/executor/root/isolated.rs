@@ -11,7 +11,6 @@ use crate::confined::{Root, as_user};
 use crate::layout::SandboxLayout;
 use crate::os::{Tree, mount_tmpfs};
 use crate::paths;
-use aurora_base::rng::Rng;
 use aurora_protocol::order::Identity;
 use nix::mount::{MntFlags, umount2};
 use nix::unistd::{chdir, fchdir, pivot_root};
@@ -35,7 +34,6 @@ impl HostView {
         layout: SandboxLayout,
         own: &[&Path],
     ) -> io::Result<()> {
-        randomize_pids();
         let task = std::env::current_dir()?;
         let (layer, sandbox) = (task.join(paths::LAYER), task.join(paths::SANDBOX));
         create_directory(&layer, 0o700)?;
@@ -129,19 +127,6 @@ impl HostView {
         }
         Ok(())
     }
-}
-
-/// Job queues name a worker by host and PID, and servers compare theirs with a stale PID file, so tasks must not all
-/// start at 2. The setting belongs to the task's PID namespace, and is optional in the kernel.
-fn randomize_pids() -> Option<()> {
-    const FIRST: u64 = 300;
-    let max: u64 = fs::read_to_string("/proc/sys/kernel/pid_max")
-        .ok()?
-        .trim()
-        .parse()
-        .ok()?;
-    let last = FIRST + Rng::from_os().next_u64() % (max / 2);
-    fs::write("/proc/sys/kernel/ns_last_pid", last.to_string()).ok()
 }
 
 fn take_granted(path: &Path, user: &Identity) -> io::Result<Tree> {
