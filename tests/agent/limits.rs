@@ -236,6 +236,45 @@ fn oom_kill_fails_the_task_even_if_its_shell_survives() {
 }
 
 #[test]
+fn restart_without_a_leader_is_not_blamed_for_an_earlier_oom_kill() {
+    if !has_cgroups() {
+        return;
+    }
+    let root = Directory::new("hog-restart");
+    let world = World::open(config(&root.0));
+    // Only the agent notices the first kill, because the shell survives it.
+    let cmdline = "mkdir first && { tail /dev/zero; sleep 1000; }; mkdir second && exit 3; mkdir third; sleep 1000";
+    let process = format!(r#"{{"name": "main", "cmdline": "{cmdline}"}}"#);
+    world.launch_with(&process, 16, 0, |it| it.restarts_without_leader = true);
+    until("the third run", || {
+        world.sandbox().join("third").metadata().ok()
+    });
+    world.kill();
+    world.wait(TaskState::Killed);
+    let file = File::open(world.directory().join("checkpoint")).unwrap();
+    let mut crashes = Vec::new();
+    for record in Tail::default().poll(&file).unwrap() {
+        if let Record::Task(task) = record
+            && task.is_down
+        {
+            crashes.push(task.message.unwrap().contains("Memory limit exceeded"));
+        }
+    }
+    assert_eq!(crashes, [true, false]);
+}
+
+#[test]
+fn task_over_its_disk_limit_is_not_restarted_without_a_leader() {
+    let root = Directory::new("disk-restart");
+    let world = World::open(config(&root.0));
+    let process =
+        r#"{"name": "main", "cmdline": "head -c 3000000 /dev/urandom > big; sleep 1000"}"#;
+    world.launch_with(process, 64, 1, |it| it.restarts_without_leader = true);
+    let end = world.wait(TaskState::Failed).message.unwrap();
+    assert!(end.contains("Disk limit exceeded"), "{end}");
+}
+
+#[test]
 fn executor_reports_oom_kill_when_the_shell_fails() {
     if !has_cgroups() {
         return;

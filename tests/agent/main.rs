@@ -6,6 +6,7 @@ mod executor;
 mod fixture;
 mod health;
 mod host;
+mod leaderless;
 mod limits;
 mod logs;
 mod misbehaving;

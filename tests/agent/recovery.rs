@@ -285,6 +285,7 @@ fn reboot_loses_tasks_and_invalidates_recorded_pids() {
             at_ms,
             exit: None,
             failed_process: None,
+            is_down: false,
         }),
     ];
     let name = "www-prod-web-0-x";

@@ -55,5 +55,6 @@ pub fn launch_order() -> LaunchOrder {
         named_secret_values: Default::default(),
         is_on_trial: false,
         is_outage: false,
+        restarts_without_leader: false,
     }
 }

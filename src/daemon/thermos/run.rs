@@ -273,6 +273,7 @@ fn order(job: &LoadedJob, options: &RunOptions) -> Result<LaunchOrder, String> {
         is_secondary: false,
         is_on_trial: false,
         is_outage: false,
+        restarts_without_leader: false,
         runtime,
         secret_values: Default::default(),
         named_secret_values: Default::default(),

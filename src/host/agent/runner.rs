@@ -55,6 +55,8 @@ pub trait TaskRunner: Clone + Send + Sync + 'static {
         async {}
     }
 
+    fn set_has_leader(&self, _has_leader: bool) {}
+
     fn set_housekeeping(&self, _inputs: Arc<Housekeeping>) {}
 
     /// Measures the host and its tasks. By default nothing is reported.
@@ -97,6 +99,10 @@ impl TaskRunner for TaskHost {
 
     async fn apply_settings(&self, values: Arc<SettingValues>) {
         Self::apply_settings(self, values).await;
+    }
+
+    fn set_has_leader(&self, has_leader: bool) {
+        Self::set_has_leader(self, has_leader);
     }
 
     fn set_housekeeping(&self, inputs: Arc<Housekeeping>) {

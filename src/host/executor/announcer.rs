@@ -16,7 +16,7 @@ use aurora_model::job_data::Announcement;
 use aurora_model::mask::Mask;
 use aurora_protocol::order::Order;
 use aurora_zookeeper::member::{Endpoint, Member};
-use aurora_zookeeper::{Access, Registration, RegistrationEvent, ensemble};
+use aurora_zookeeper::{Access, Ensemble, Node, Registration, RegistrationEvent, ensemble};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
@@ -28,6 +28,8 @@ const ROOT: &str = "/aurora";
 #[derive(Debug)]
 pub(super) struct Announcer {
     registration: Registration,
+    /// What a new registration needs.
+    source: (Ensemble, Access, Node),
     /// DNS lookup in progress, run as a subprocess because this binary has no resolver.
     lookup: Option<Capture>,
     /// Timeout for the first registration; `None` once registered.
@@ -70,13 +72,10 @@ impl Announcer {
             shard: Some(order.instance),
         };
         let node = member.node(directory(flags, order, announcement)?, false);
+        let source = (ensemble.clone(), access, node);
         Ok(Some(Self {
-            registration: Registration::new(
-                ensemble.clone(),
-                &access,
-                timeouts::ZOOKEEPER_SESSION,
-                node,
-            ),
+            registration: register(&source),
+            source,
             lookup: None,
             due: Some(*limit),
             due_at: Instant::NEVER,
@@ -151,7 +150,11 @@ impl Announcer {
         true
     }
 
-    pub(super) fn deadline(&self) -> Instant {
+    pub(super) fn deadline(&self, now: Instant) -> Instant {
+        // A task that is down stays in its loop after it has left, so an expired deadline must not wake it.
+        if self.has_left(now) {
+            return Instant::NEVER;
+        }
         let own = self.due_at.min(self.leave_deadline);
         own.min(self.registration.deadline())
     }
@@ -171,6 +174,13 @@ impl Announcer {
         }
     }
 
+    /// Registers a task again that has left, in a new session. No failure of that terminates the task.
+    pub(super) fn rejoin(&mut self) {
+        self.registration = register(&self.source);
+        (self.due, self.due_at) = (None, Instant::NEVER);
+        self.leave_deadline = Instant::NEVER;
+    }
+
     fn is_leaving(&self) -> bool {
         self.leave_deadline != Instant::NEVER
     }
@@ -179,6 +189,15 @@ impl Announcer {
     pub(super) fn has_left(&self, now: Instant) -> bool {
         self.registration.has_left() || now >= self.leave_deadline
     }
+}
+
+fn register((ensemble, access, node): &(Ensemble, Access, Node)) -> Registration {
+    Registration::new(
+        ensemble.clone(),
+        access,
+        timeouts::ZOOKEEPER_SESSION,
+        node.clone(),
+    )
 }
 
 /// Reads the credentials and ACL file, if configured. The path is on the host, not in the task's image.

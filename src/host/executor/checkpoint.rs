@@ -30,7 +30,7 @@ enum Envelope {
 /// The first byte of a version 2 record, which is a [`TaskRecord`] in the [`tagged`](aurora_base::tagged) encoding.
 const V2: u8 = 1;
 
-tagged_struct!(TaskRecord { 0 sequence, 1 state, 2 message, 3 at_ms, 4 exit, 5 failed_process });
+tagged_struct!(TaskRecord { 0 sequence, 1 state, 2 message, 3 at_ms, 4 exit, 5 failed_process, 6 is_down since 10 });
 tagged_enum!(TaskStateRecord { 0 Failed, 1 Finished, 2 Killed, 3 Lost, 4 Running, 5 Starting });
 
 /// A checkpoint record. Version 1, frozen.
@@ -118,6 +118,10 @@ pub struct TaskRecord {
     /// The process that failed the task, unless several did.
     #[serde(skip)]
     pub failed_process: Option<String>,
+    /// Whether a running task has no process left, and waits to be ended or restarted. It has crashed if there is a
+    /// `failed_process`, and otherwise has exited after a batch of work.
+    #[serde(skip)]
+    pub is_down: bool,
 }
 
 /// Task state. Version 1, frozen.
@@ -360,6 +364,7 @@ mod tests {
                 at_ms: 11,
                 exit: None,
                 failed_process: None,
+                is_down: false,
             }),
         ]
     }
@@ -399,6 +404,7 @@ mod tests {
             at_ms: 2,
             exit,
             failed_process: None,
+            is_down: false,
         };
         let old = "Task failed. Process 'p' failed with status 3.";
         let reworded = failed("m", Some(Exit::Signal(6)));
@@ -485,6 +491,7 @@ mod tests {
             let record = Record::Task(TaskRecord {
                 exit: None,
                 failed_process: None,
+                is_down: false,
                 sequence: 1,
                 state,
                 message: None,

@@ -17,6 +17,7 @@ pub(crate) const NUDGE: u8 = b'n';
 enum Envelope {
     V1(V1),
     V2(V2),
+    V3(V3),
 }
 
 /// Frozen.
@@ -32,24 +33,37 @@ enum V2 {
     Fail(String),
 }
 
+/// The answers to a task that is [down](crate::checkpoint::TaskRecord::is_down). Frozen.
+#[derive(Serialize, Deserialize)]
+enum V3 {
+    End,
+    Restart,
+}
+
 /// A command from the agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
+    /// Report the terminal state of a task that is down.
+    End,
     /// Fail the task with this reason. An executor that does not support this command closes the connection.
     Fail(String),
     /// Kill the task.
     Kill,
     /// Reply with one byte.
     Ping,
+    /// Restart a task that is down, after its backoff.
+    Restart,
 }
 
 impl Command {
     /// Encodes the command as a frame.
     pub fn encode(self) -> Vec<u8> {
         let envelope = match self {
+            Self::End => Envelope::V3(V3::End),
             Self::Fail(reason) => Envelope::V2(V2::Fail(reason)),
             Self::Kill => Envelope::V1(V1::Kill),
             Self::Ping => Envelope::V1(V1::Ping),
+            Self::Restart => Envelope::V3(V3::Restart),
         };
         let payload = postcard::to_vec(&envelope).expect("serializing to memory cannot fail");
         let mut bytes = Vec::new();
@@ -70,6 +84,8 @@ impl Command {
             Ok((Envelope::V1(V1::Kill), [])) => Self::Kill,
             Ok((Envelope::V1(V1::Ping), [])) => Self::Ping,
             Ok((Envelope::V2(V2::Fail(reason)), [])) => Self::Fail(reason),
+            Ok((Envelope::V3(V3::End), [])) => Self::End,
+            Ok((Envelope::V3(V3::Restart), [])) => Self::Restart,
             Ok(_) | Err(_) => return Err(ProtocolError),
         };
         Ok(Some((command, end)))
@@ -109,5 +125,7 @@ mod tests {
         assert_eq!(Command::Kill.encode()[8..], [0, 0]);
         assert_eq!(Command::Ping.encode()[8..], [0, 1]);
         assert_eq!(Command::Fail("w".to_owned()).encode()[8..], [1, 0, 1, b'w']);
+        assert_eq!(Command::End.encode()[8..], [2, 0]);
+        assert_eq!(Command::Restart.encode()[8..], [2, 1]);
     }
 }

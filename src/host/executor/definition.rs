@@ -164,6 +164,7 @@ impl Definition {
                 exposed: ExposedPorts::default(),
                 is_announced: job.announce.is_some(),
                 is_idle: is_idle(order),
+                may_restart: order.restarts_without_leader,
                 timeout: (order.runtime.timeout_secs > 0)
                     .then(|| seconds(order.runtime.timeout_secs)),
             },
@@ -470,9 +471,7 @@ mod tests {
                 {"name": "a", "cmdline": "b", "max_failures": 12, "daemon": true, "ephemeral": true,
                  "min_duration": 13},
                 {"name": "c", "cmdline": "d", "final": true}]}}"#;
-        let mut order = order(data);
-        order.kill_wait_ms = 14_000;
-        let definition = Definition::parse(&order, Logger::default()).unwrap();
+        let definition = Definition::parse(&order(data), Logger::default()).unwrap();
         let seconds = Duration::from_secs;
         let process = |name: &str, cmdline: &str| Process {
             name: name.to_owned(),
@@ -497,7 +496,7 @@ mod tests {
             max_failures: 6,
             max_concurrency: 2,
             finalization_wait: seconds(11),
-            kill_wait: seconds(14),
+            kill_wait: seconds(60),
             signals_all: true,
             lifecycle: Some(Lifecycle {
                 graceful_wait: seconds(8),
@@ -515,6 +514,7 @@ mod tests {
             exposed: ExposedPorts::default(),
             is_announced: false,
             is_idle: false,
+            may_restart: false,
             timeout: None,
         };
         assert_eq!(definition.task, expected);

@@ -42,6 +42,7 @@ pub mod memory;
 mod mesos;
 mod mustache;
 pub mod network;
+mod oom;
 pub mod os;
 pub mod paths;
 mod pids;

@@ -69,6 +69,10 @@ impl Listener {
         commands
     }
 
+    pub(super) fn has_connection(&self) -> bool {
+        !self.connections.is_empty()
+    }
+
     /// Notifies all connections that the checkpoint has changed.
     pub(super) fn nudge(&mut self) {
         self.connections.retain_mut(|connection| {

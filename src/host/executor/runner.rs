@@ -16,9 +16,12 @@ use super::logs::Logs;
 use super::memory::MemoryCgroup;
 use super::mesos::{AgentLink, AgentOrder, DiskLimit};
 use super::network::{HELPER_EXITED, TaskNetwork, wait_for_agent};
+use super::oom::{OomKill, OomWatch};
 use super::os::{Children, Output, Program, Spawn, peek, proc, reap, signal_group};
-use super::os::{has_connections, interest, release_unused_memory, wait_ready};
-use super::paths::{LOGS, SHARED_MEMORY_LIMIT};
+use super::os::{
+    has_connections, interest, release_unused_memory, renew_pid_namespace, wait_ready,
+};
+use super::paths::LOGS;
 use super::probe::Probe;
 use super::process_setup::ProcessSetup;
 use super::readiness::{ReadinessRecord, ReadinessWriter};
@@ -39,12 +42,8 @@ use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-/// The signal number of SIGKILL.
-const KILLED: i32 = 9;
-/// The exit status of a shell whose command was killed by SIGKILL.
-const CHILD_KILLED: i32 = 137;
 /// Maximum number of readiness changes logged, so that a flapping task cannot fill the disk.
 const READINESS_LOG_LINES_MAX: u64 = 100;
 
@@ -94,8 +93,7 @@ pub(super) struct Runner {
     /// Set if the task has a daemon process.
     recent_runs: Option<RecentRuns>,
     terminator: Terminator,
-    /// The cgroup's OOM kill count at the last process failure.
-    oom_kills: u64,
+    oom: OomWatch,
     write_retry_at: Option<Instant>,
     /// When to release the memory that starting a process has used.
     release_at: Option<Instant>,
@@ -124,6 +122,7 @@ impl Runner {
             readiness_probes: ReadinessProbe::all(definition, &start.order),
             sockets: TaskSockets::default(),
             held_announcer: start.announcer.take_if(|_| start.order.is_secondary),
+            oom: OomWatch::new(start.memory.take()),
             sequence: start.order.reserved_sequence,
             start,
             runs: BTreeMap::new(),
@@ -131,7 +130,6 @@ impl Runner {
             call: None,
             probes: BTreeMap::new(),
             terminator: Terminator::default(),
-            oom_kills: 0,
             write_retry_at: None,
             release_at: None,
             is_terminated: false,
@@ -159,6 +157,10 @@ impl Runner {
         }
         loop {
             self.apply_effects();
+            // A host without an agent has no leader.
+            if !self.start.listener.has_connection() {
+                self.start.supervisor.allow_restart();
+            }
             self.write(clock::now());
             let is_reported = self.start.link.as_ref().is_none_or(AgentLink::is_done);
             let is_stored = !self.start.writer.has_pending();
@@ -174,12 +176,14 @@ impl Runner {
             self.reap();
             for command in self.start.listener.poll() {
                 match command {
+                    Command::End => self.start.supervisor.end_if_down(),
                     Command::Fail(reason) => self.start.supervisor.fail(clock::now(), reason),
                     Command::Kill => {
                         let now = clock::now();
                         self.start.supervisor.kill(now, KillReason::Instructed);
                     }
                     Command::Ping => self.start.listener.nudge(),
+                    Command::Restart => self.start.supervisor.allow_restart(),
                 }
             }
             if let Some(binder) = &mut self.start.setup.binder {
@@ -188,6 +192,8 @@ impl Runner {
             let network = &mut self.start.setup.network;
             if network.take_if(|it| it.has_helper_exited()).is_some() {
                 let reason = HELPER_EXITED.to_owned();
+                // Only a new task gets a new network.
+                self.start.supervisor.forbid_restart();
                 self.start.supervisor.fail(clock::now(), reason);
             }
             self.poll_link();
@@ -269,7 +275,7 @@ impl Runner {
     fn wait(&mut self) {
         let announcer = self.start.announcer.as_ref();
         let deadlines = [
-            announcer.map(Announcer::deadline),
+            announcer.map(|it| it.deadline(clock::now())),
             self.start.supervisor.deadline(),
             self.call.as_ref().map(Call::deadline),
             self.probes.values().map(Probe::deadline).min(),
@@ -340,37 +346,11 @@ impl Runner {
     /// Checks whether a process was OOM-killed. This runs first, because an OOM kill is the root cause of any other
     /// failure.
     fn check_memory(&mut self, now: Instant, pid: i32, exit: Exit) {
-        let memory = self.start.memory.as_ref();
-        let memory = memory.filter(|_| exit != Exit::Code(0));
-        let Some(counters) = memory.and_then(|it| it.read().ok()) else {
-            return;
-        };
-        let seen = std::mem::replace(&mut self.oom_kills, counters.kills);
-        let is_killed = matches!(exit, Exit::Signal(KILLED) | Exit::Code(CHILD_KILLED));
-        let supervisor = &mut self.start.supervisor;
-        // The kernel also counts the kills of `task exec` commands in a Docker container.
-        let is_ours =
-            (is_killed && counters.kills > seen) || !Path::new(SHARED_MEMORY_LIMIT).exists();
-        if self.start.order.runtime.burst.ram {
-            // A task without a memory limit probably caused the host's shortage. Report it as failed, because a lost
-            // task would be replaced indefinitely.
-            if is_killed && counters.kills > seen && self.runs.contains_key(&pid) {
-                let message = match self.start.order.ram_mb {
-                    0 => crate::memory::BUILD_OOM,
-                    _ => crate::memory::UNLIMITED_OOM,
-                };
-                supervisor.fail(now, message.to_owned());
-            }
-        } else if let Some(exceeded) = counters.exceeded().filter(|_| is_ours) {
-            supervisor.fail(now, exceeded.to_string());
-            // Report it only once.
-            self.start.memory = None;
-        } else if let Some(shortage) = counters.host_oom()
-            && is_killed
-            && counters.kills > seen
-            && self.runs.contains_key(&pid)
-        {
-            supervisor.mark_lost(now, shortage.to_string());
+        let is_run = self.runs.contains_key(&pid);
+        match self.oom.check(&self.start.order, exit, is_run) {
+            Some(OomKill::Failure(message)) => self.start.supervisor.fail(now, message),
+            Some(OomKill::Loss(message)) => self.start.supervisor.mark_lost(now, message),
+            None => {}
         }
     }
 
@@ -534,6 +514,7 @@ impl Runner {
                         .supervisor
                         .handle_connections(clock::now(), is_open);
                 }
+                Effect::Down { message, crashed } => self.record_down(&message, crashed),
                 Effect::End => self.is_terminated = true,
                 Effect::KillAll => self.terminator.kill_all(),
                 Effect::Leave => self.record_readiness(true),
@@ -548,6 +529,7 @@ impl Runner {
                     }
                 }
                 Effect::Report { state, message } => self.record_task(state, message),
+                Effect::Restart => self.restart(),
                 Effect::Start(run) => self.start_run(run),
                 Effect::StopChecks => {
                     for probe in std::mem::take(&mut self.probes).into_values() {
@@ -566,6 +548,23 @@ impl Runner {
         // A port can fail or recover while the task stays unready.
         if self.is_failure_tolerated != self.start.supervisor.is_failure_tolerated() {
             self.record_readiness(true);
+        }
+    }
+
+    /// Forgets the runs that have ended, so that the task starts as it did at first.
+    fn restart(&mut self) {
+        journal::note(format_args!(
+            "restarting the task, because no leader has learned of its end"
+        ));
+        self.terminator = Terminator::default();
+        self.oom.forget_kills();
+        self.start.announcer.iter_mut().for_each(Announcer::rejoin);
+        if self.start.setup.is_nested
+            && let Err(error) = renew_pid_namespace()
+        {
+            self.start.supervisor.forbid_restart();
+            let reason = format!("Cannot restart the container: {error}");
+            self.start.supervisor.fail(clock::now(), reason);
         }
     }
 
@@ -604,6 +603,23 @@ impl Runner {
             at_ms: clock::wall().as_ms(),
             exit,
             failed_process,
+            is_down: false,
+        };
+        self.start.writer.push(&Record::Task(record));
+    }
+
+    fn record_down(&mut self, message: &str, crashed: Option<String>) {
+        self.sequence += 1;
+        let record = TaskRecord {
+            sequence: self.sequence,
+            state: states::to_record(TaskState::Running),
+            message: Some(checkpoint::truncate_message(&format!(
+                "No process is left. {message}"
+            ))),
+            at_ms: clock::wall().as_ms(),
+            exit: self.start.supervisor.exit(),
+            failed_process: crashed,
+            is_down: true,
         };
         self.start.writer.push(&Record::Task(record));
     }
@@ -773,7 +789,8 @@ impl Runner {
 
 fn ends_task(effect: &Effect) -> bool {
     match effect {
-        Effect::End
+        Effect::Down { .. }
+        | Effect::End
         | Effect::KillAll
         | Effect::Leave
         | Effect::Post(_)
@@ -784,6 +801,7 @@ fn ends_task(effect: &Effect) -> bool {
         | Effect::CheckConnections(_)
         | Effect::Readiness(_)
         | Effect::Report { .. }
+        | Effect::Restart
         | Effect::Start(_)
         | Effect::Sweep(_) => false,
     }

@@ -478,6 +478,7 @@ fn push_failure(order: &Order, writer: &mut Writer, reason: &str) -> Result<(), 
         at_ms: clock::wall().as_ms(),
         exit: None,
         failed_process: None,
+        is_down: false,
     }));
     writer.flush().map_err(file_error(paths::CHECKPOINT))
 }

@@ -207,6 +207,11 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
         data_claims: data::claims(tables, task),
         seed_task: data::seed::seed_task(tables, task).map(|it| it.id.clone()),
         round: data::rounds::round_start_time(tables, task.job()),
+        // COMPAT: below level 10, a host may return to an agent that never answers an executor that is down.
+        restarts_without_leader: context.level >= 10
+            && config.is_service
+            && config.runtime.is_short_form()
+            && config.runtime.temporary.is_none(),
     }
 }
 

@@ -59,6 +59,8 @@ pub struct LaunchOrder {
     pub seed_task: Option<TaskId>,
     /// For a backup, the start of its round, which tags its snapshot.
     pub round: Option<Timestamp>,
+    /// Whether its host starts it again after a crash that no leader learns of.
+    pub restarts_without_leader: bool,
 }
 
 /// Cluster-wide executor launch settings. The default is the agent's built-in executor without flags.
@@ -153,7 +155,7 @@ tagged_struct! {
         0 task, 1 job, 2 instance, 3 executor, 4 data, 5 resources, 6 ports, 7 metadata, 8 container,
         9 setup, 10 uris, 11 is_revocable, 12 feature_level, 13 runtime, 14 secret_values,
         15 existing_data, 16 is_secondary, 17 data_claims, 18 named_secret_values, 19 is_on_trial,
-        20 seed_task, 21 round, 22 is_outage,
+        20 seed_task, 21 round, 22 is_outage, 23 restarts_without_leader since 10,
     }
     ExecutorSetup { 0 flags, 1 path, 2 resources, 3 mounts }
     TaskReport {

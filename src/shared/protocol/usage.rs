@@ -85,11 +85,19 @@ impl UsageReport {
         })
     }
 
-    /// Returns the process failures that are not over.
+    /// Returns the process failures that are not over, and the crashes of tasks. A leader learns of a crash late, and
+    /// it counts against an update all the same.
     pub fn recent_failures(&self) -> Vec<(TaskId, ProcessFailure)> {
         let failure = |it: &TaskSample| Some((it.task.clone(), it.failure.clone()?));
-        let all = self.tasks.iter().filter_map(failure);
-        all.filter(|(_, it)| !it.is_over(self.at)).collect()
+        let mut all: Vec<_> = self.tasks.iter().filter_map(failure).collect();
+        all.retain_mut(|(_, it)| {
+            let is_over = it.is_over(self.at);
+            if is_over {
+                it.streak = 1;
+            }
+            !is_over || it.task_crashes > 0
+        });
+        all
     }
 }
 
@@ -193,6 +201,8 @@ pub struct ProcessFailure {
     pub restarted_at: Option<Timestamp>,
     /// The longest repeated run among those failures; `None` for the first failure.
     pub ran_secs: Option<u64>,
+    /// How often the whole task has crashed and was restarted without a leader.
+    pub task_crashes: u32,
 }
 
 impl ProcessFailure {
@@ -237,7 +247,7 @@ tagged_struct! {
         0 task, 1 cpu_milli, 2 memory_bytes, 3 disk_bytes, 4 process_restarts, 5 failure, 6 is_shared_memory_at_risk,
         7 last_probe, 8 build, 9 database, 10 written_file,
     }
-    ProcessFailure { 0 process, 1 streak, 2 at, 3 exit, 4 restarted_at, 5 ran_secs }
+    ProcessFailure { 0 process, 1 streak, 2 at, 3 exit, 4 restarted_at, 5 ran_secs, 6 task_crashes since 10 }
 }
 
 /// Receives reports from a driver. Its methods do not block.

@@ -241,12 +241,13 @@ impl Context<'_> {
         })
     }
 
-    /// Returns how often an instance was replaced after a failure since it was deployed or started.
+    /// Returns how often an instance was replaced or restarted after a failure since it was deployed or started.
     fn restarts(&self, task: &Arc<ScheduledTask>) -> usize {
         let ancestor = |task: &&Arc<ScheduledTask>| self.tables.task(task.ancestor.as_ref()?);
         let failures = successors(ancestor(&task), ancestor).filter(|it| is_failure(it));
         // The stored count survives pruning, but omits lost tasks and services that exit with 0.
         let stored = usize::try_from(task.failure_count).unwrap_or(0);
-        failures.count().max(stored)
+        let latest = self.usage.of_task(task).and_then(|it| it.failure);
+        failures.count().max(stored) + latest.map_or(0, |it| it.task_crashes as usize)
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod host_faults;
 pub(crate) mod host_keys;
 pub(crate) mod join;
 pub(crate) mod keys;
+pub(crate) mod leaderless;
 pub(crate) mod links;
 pub(crate) mod maintenance;
 pub(crate) mod other_releases;

@@ -371,6 +371,32 @@ fn image_with_an_init_system_is_process_1() {
 }
 
 #[test]
+fn process_1_restarts_without_a_leader() {
+    let Some(engine) = engine::start("init-restart") else {
+        return;
+    };
+    let mut world = start_scheduler("process-1-restart");
+    world.start_agent();
+    let command = "['sh', '-c', 'echo pid $$; test -e /ran && exec sleep 600; touch /ran; \
+                   until test -e $MESOS_SANDBOX/crash; do sleep 0.05; done; exit 1']";
+    let image = format!("image='{}', network='host', init=False", engine.name());
+    create(
+        &world,
+        "web",
+        &format!("{image}, service=True, command={command}"),
+    );
+    wait_for_exec(&world, "web");
+    world.kill_scheduler();
+    let tasks = fs::read_dir(world.path("agent/tasks")).unwrap();
+    let sandbox = tasks.last().unwrap().unwrap().path().join("sandbox");
+    fs::write(sandbox.join("sandbox/crash"), "").unwrap();
+    let second = sandbox.join(".logs/main/1/stdout");
+    wait("the restart", || {
+        fs::read_to_string(&second).is_ok_and(|it| it == "pid 1\n")
+    });
+}
+
+#[test]
 fn tasks_start_at_different_pids_in_a_system_container() {
     let Some(engine) = engine::start("pids") else {
         return;

@@ -112,6 +112,7 @@ impl History {
                 }
             }
             Record::Task(task) => {
+                self.restarts.apply_state(&task);
                 self.last = Some(task.clone());
                 return Some(task);
             }
@@ -125,8 +126,9 @@ pub(super) fn to_report(task: &TaskId, record: &TaskRecord) -> TaskReport {
     let (state, at) = (states::from_record(record.state), Timestamp(record.at_ms));
     TaskReport {
         message: record.message.clone(),
-        exit: record.exit,
-        failed_process: record.failed_process.clone(),
+        exit: record.exit.filter(|_| !record.is_down),
+        failed_process: record.failed_process.clone().filter(|_| !record.is_down),
+        is_unready: record.is_down,
         ..TaskReport::new(task.clone(), record.sequence, state, at)
     }
 }
@@ -391,6 +393,7 @@ impl TaskDirectory {
             at_ms: clock::wall().as_ms(),
             exit: None,
             failed_process: None,
+            is_down: false,
         };
         let mut bytes = Vec::new();
         Record::Task(record.clone()).encode(&mut bytes);

@@ -448,8 +448,9 @@ impl TaskHost {
     }
 
     /// Records that the scheduler has stored a report. If the report was terminal, the task is forgotten: its ID is
-    /// stored as terminated, and its sandbox is retained for a while. Otherwise nothing changes.
+    /// stored as terminated, and its sandbox is retained for a while. A task that is down terminates.
     pub async fn acknowledge(&self, task: &TaskId, sequence: u64) {
+        self.note_acknowledged(task, sequence);
         let due = self.shared.with(task, |entry| {
             let is_end = entry.report.state.is_terminal() && entry.report.sequence == sequence;
             is_end.then(|| entry.directory.entry().to_owned())

@@ -173,6 +173,7 @@ pub(super) fn to_stored(order: &LaunchOrder, identity: Identity, config: &HostCo
         is_build_step: false,
         seed_task: order.seed_task.as_ref().map(ToString::to_string),
         round: order.round,
+        restarts_without_leader: order.restarts_without_leader,
     }
 }
 

@@ -124,6 +124,7 @@ pub(super) async fn watch_disk(shared: Weak<Shared>, full: Wakeup, interval: Dur
                     return;
                 };
                 if let Some(exceeded) = exceeded {
+                    host.with(&task, |entry| entry.exceeds_disk = true);
                     fail(&host, &task, exceeded);
                 }
             }

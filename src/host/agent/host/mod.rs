@@ -45,6 +45,7 @@ mod data_orders;
 mod data_store;
 mod directory;
 mod disk_space;
+mod down;
 mod ended;
 mod error;
 mod exec;

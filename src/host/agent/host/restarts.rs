@@ -1,7 +1,7 @@
-//! Counts the restarts and failures of a task's processes from its checkpoint.
+//! Counts the restarts and failures of a task and of its processes from its checkpoint.
 
 use aurora_base::clock::Timestamp;
-use aurora_executor::checkpoint::{ProcessEvent, ProcessRecord};
+use aurora_executor::checkpoint::{ProcessEvent, ProcessRecord, TaskRecord};
 use aurora_model::Exit;
 use aurora_model::job_data::JobData;
 use aurora_protocol::usage::{ProcessFailure, STABLE_RUN};
@@ -17,6 +17,32 @@ pub(super) struct Restarts {
     failures: BTreeMap<String, ProcessFailure>,
     /// The names of the ephemeral processes, once they matter.
     ephemeral: Option<BTreeSet<String>>,
+    /// The record of a task that is down, until it restarts or terminates.
+    pub(super) down: Option<TaskRecord>,
+    /// Set when the task goes down. The reader clears it.
+    pub(super) was_down: bool,
+    /// The latest crash after which the task was restarted. Any other is reported as its terminal state.
+    crash: Option<ProcessFailure>,
+}
+
+/// Returns the failure of a process whose `previous` one is known.
+fn next_failure(
+    previous: Option<&ProcessFailure>,
+    process: String,
+    at: Timestamp,
+    exit: Option<Exit>,
+) -> ProcessFailure {
+    let unstable = previous.filter(|it| at.since(it.restarted_at.unwrap_or(at)) < STABLE_RUN);
+    let ran = unstable.and_then(|it| Some(at.since(it.restarted_at?).as_secs()));
+    ProcessFailure {
+        process,
+        streak: unstable.map_or(0, |it| it.streak).saturating_add(1),
+        at,
+        exit,
+        restarted_at: None,
+        ran_secs: ran.max(unstable.and_then(|it| it.ran_secs)),
+        task_crashes: 0,
+    }
 }
 
 impl Restarts {
@@ -27,8 +53,37 @@ impl Restarts {
         *known = record.run.max(*known);
     }
 
+    pub(super) fn apply_state(&mut self, record: &TaskRecord) {
+        self.down = record.is_down.then(|| record.clone());
+        self.was_down |= record.is_down;
+    }
+
+    /// Counts the restart of a task that was `down`, which replaces the failures of its processes.
+    fn restart_task(&mut self, down: TaskRecord, at: Timestamp) {
+        self.failures.clear();
+        if let Some(process) = down.failed_process {
+            self.crash = Some(ProcessFailure {
+                restarted_at: Some(at),
+                task_crashes: self.task_crashes().saturating_add(1),
+                ..next_failure(
+                    self.crash.as_ref(),
+                    process,
+                    Timestamp(down.at_ms),
+                    down.exit,
+                )
+            });
+        }
+    }
+
+    fn task_crashes(&self) -> u32 {
+        self.crash.as_ref().map_or(0, |it| it.task_crashes)
+    }
+
     pub(super) fn apply(&mut self, record: &ProcessRecord) {
         let at = Timestamp(record.at_ms);
+        if let Some(down) = self.down.take() {
+            self.restart_task(down, at);
+        }
         self.count_run(record);
         let exit = match record.event {
             ProcessEvent::Running { .. } => {
@@ -43,22 +98,16 @@ impl Restarts {
             ProcessEvent::NotStarted { .. } => None,
         };
         let previous = self.failures.get(&record.process);
-        let unstable = previous.filter(|it| at.since(it.restarted_at.unwrap_or(at)) < STABLE_RUN);
-        let ran = unstable.and_then(|it| Some(at.since(it.restarted_at?).as_secs()));
         let failure = ProcessFailure {
-            process: record.process.clone(),
-            streak: unstable.map_or(0, |it| it.streak).saturating_add(1),
-            at,
-            exit,
-            restarted_at: None,
-            ran_secs: ran.max(unstable.and_then(|it| it.ran_secs)),
+            task_crashes: self.task_crashes(),
+            ..next_failure(previous, record.process.clone(), at, exit)
         };
         self.failures.insert(record.process.clone(), failure);
     }
 
     /// Looks up the ephemeral processes in the job's JSON, if there are several failures to choose from.
     pub(super) fn find_ephemeral(&mut self, data: impl FnOnce() -> Option<String>) {
-        if self.failures.len() > 1 && self.ephemeral.is_none() {
+        if self.all_failures().count() > 1 && self.ephemeral.is_none() {
             self.ephemeral = data().map(|data| {
                 let processes = JobData::parse(&data).task.processes.into_iter();
                 processes
@@ -69,11 +118,15 @@ impl Restarts {
         }
     }
 
+    fn all_failures(&self) -> impl Iterator<Item = &ProcessFailure> {
+        self.crash.iter().chain(self.failures.values())
+    }
+
     /// Returns the failure to report. An ephemeral helper that fails more often must not hide the main process.
     pub(super) fn latest_failure(&self) -> Option<&ProcessFailure> {
-        let latest = self.failures.values().map(|it| it.at).max()?;
+        let latest = self.all_failures().map(|it| it.at).max()?;
         let is_helper = |name| self.ephemeral.iter().any(|it| it.contains(name));
-        let failures = self.failures.values();
+        let failures = self.all_failures();
         failures.max_by_key(|it| (!is_helper(&it.process) && !it.is_over(latest), it.at))
     }
 }

@@ -62,6 +62,10 @@ pub(super) struct Entry {
     pub(super) has_port_conflict: bool,
     /// When and why it was marked as failed.
     pub(super) failed: Option<(Instant, String)>,
+    /// Whether that was for its disk usage, which a restart in the same sandbox does not reduce.
+    pub(super) exceeds_disk: bool,
+    /// The highest sequence number that a leader has acknowledged.
+    pub(super) acknowledged: u64,
     /// Number of its `task exec` commands; `None` before the first one.
     pub(super) commands: Option<u32>,
     /// The secrets of a resent launch order, until the task's watcher takes them.
@@ -83,6 +87,8 @@ pub(super) struct Shared {
     pub(super) lingering: Lingering,
     /// Whether isolated jobs run without isolation, which only `aurora quickstart` allows.
     pub(super) skips_isolation: AtomicBool,
+    /// Whether the agent is connected to the leader of its own cluster.
+    pub(super) has_leader: AtomicBool,
     pub(super) masks: Arc<Masks>,
     pub(super) missing_users: MissingUsers,
     pub(super) checked_roles: CheckedRoles,
@@ -193,6 +199,7 @@ impl Shared {
             disk_space: DiskSpaceMonitor::default(),
             lingering: Lingering::new(&config, usage.changes.clone()),
             skips_isolation: AtomicBool::default(),
+            has_leader: AtomicBool::default(),
             usage,
             inspecting: Arc::default(),
             ended_sandboxes: Arc::default(),
@@ -250,6 +257,8 @@ impl Shared {
             kill_reason: None,
             has_port_conflict: false,
             failed: None,
+            exceeds_disk: false,
+            acknowledged: 0,
             commands: None,
             resent_secrets: None,
             wake,
@@ -272,6 +281,13 @@ impl Shared {
             entry.wake.try_send(()).unwrap_or_default();
         });
         known.is_some()
+    }
+
+    /// Wakes the watchers of the tasks that are not ready, which include those that are down.
+    pub(super) fn wake_unready(&self) {
+        for entry in self.tasks.lock().values().filter(|it| it.report.is_unready) {
+            entry.wake.try_send(()).unwrap_or_default();
+        }
     }
 
     /// Returns whether the task was known.

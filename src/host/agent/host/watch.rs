@@ -292,17 +292,31 @@ impl Watch {
         let mut stream = self.task.directory.connect(paths::CONTROL).await?;
         let mut may_lack_mask = self.secrets.0.is_empty();
         let mut is_killed = false;
-        let mut is_failed = false;
+        let mut sent_failure = None;
+        let mut sent_answer = None;
         let mut transfers_ended = None;
         loop {
+            self.task.forget_memory_failure();
+            if let Some(answer) = self.task.answer_if_down()
+                && sent_answer.as_ref() != Some(&answer)
+            {
+                if answer.1 == Control::Restart {
+                    log::warn!(
+                        "task {}: it has ended while there is no leader; restarting it",
+                        self.task.id
+                    );
+                }
+                stream.write_all(&answer.1.clone().encode()).await?;
+                sent_answer = Some(answer);
+            }
             let failed = self.task.failed();
-            if let Some((_, reason)) = &failed
-                && !is_failed
+            if let Some((at, reason)) = &failed
+                && sent_failure != Some(*at)
             {
                 stream
                     .write_all(&Control::Fail(reason.clone()).encode())
                     .await?;
-                is_failed = true;
+                sent_failure = Some(*at);
             }
             let killed_at = self.task.killed_at();
             if let Some(at) = killed_at

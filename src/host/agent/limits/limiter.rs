@@ -25,8 +25,8 @@ use std::sync::Arc;
 
 /// Rounds of SIGKILL, which take about 90 seconds; a process that survives them is stuck in the kernel.
 const KILL_ROUNDS: u32 = 1_000;
-/// File in the task directory with the number of its processes killed by a host-wide OOM.
-const HOST_OOM_KILLS_FILE: &str = "machine-kills";
+/// File in the task directory with [`LimitedTask::excused_kills`].
+const EXCUSED_KILLS_FILE: &str = "machine-kills";
 
 /// A task with its limits.
 #[derive(Clone, Debug)]
@@ -42,8 +42,8 @@ pub(crate) struct LimitedTask {
     cgroup: Option<TaskCgroup>,
     /// OOM event counter, for a cgroup that has none. Counts only since this agent started.
     oom_counter: Option<Arc<OomCounter>>,
-    /// Number of OOM kills that were not caused by the task's own limit.
-    host_oom_kills: u64,
+    /// Number of OOM kills that do not fail the task: its own limit did not cause them, or it has been down since.
+    excused_kills: u64,
     /// Whether its cgroup has been read, so that only a new kill on the host can change the result.
     is_memory_checked: bool,
     /// PID and start time of the executor.
@@ -66,20 +66,20 @@ impl LimitedTask {
     /// Returns the memory limit, if it caused an OOM kill.
     fn memory_exceeded(&self) -> Option<Exceeded> {
         let counters = self.counters()?;
-        let is_new = counters.kills > self.host_oom_kills;
+        let is_new = counters.kills > self.excused_kills;
         counters.exceeded().filter(|_| is_new && !self.burst.ram)
     }
 
-    fn host_oom_kills_file(&self) -> Option<PathBuf> {
-        Some(self.sandbox.parent()?.join(HOST_OOM_KILLS_FILE))
+    fn excused_kills_file(&self) -> Option<PathBuf> {
+        Some(self.sandbox.parent()?.join(EXCUSED_KILLS_FILE))
     }
 
     /// Restores the previous agent's kill count, and starts counting OOM events if the cgroup does not. Kills that
     /// happened while no agent was running are attributed by the cgroup's peak usage.
     fn resume(&mut self) {
-        let known = self.host_oom_kills_file().map(fs::read_to_string);
+        let known = self.excused_kills_file().map(fs::read_to_string);
         let known = known.and_then(|text| text.ok()?.trim().parse().ok());
-        self.host_oom_kills = known.unwrap_or(0);
+        self.excused_kills = known.unwrap_or(0);
         let cgroup = self.cgroup.as_ref().and_then(TaskCgroup::memory);
         if let Some(counters) = self.counters()
             && counters.oom_events.is_none()
@@ -88,14 +88,14 @@ impl LimitedTask {
             self.oom_counter = cgroup
                 .and_then(|it| OomCounter::listen(it).ok())
                 .map(Arc::new);
-            self.host_oom_kills = counters.kills;
+            self.excused_kills = counters.kills;
         }
     }
 
-    /// Records for the next agent that the kills so far were not caused by the task's own limit.
-    fn record_host_oom_kills(&self, kills: u64) {
+    /// Records for the next agent that the kills so far do not fail the task.
+    fn record_excused_kills(&self, kills: u64) {
         let written = self
-            .host_oom_kills_file()
+            .excused_kills_file()
             .map(|it| fs::write(it, kills.to_string()));
         if let Some(Err(error)) = written {
             log::debug!("{}: {error}", self.sandbox.display());
@@ -221,7 +221,7 @@ impl Limiter {
             sandbox: sandbox.to_owned(),
             cgroup: self.cgroups.as_ref().map(|it| it.task(task.as_str())),
             oom_counter: None,
-            host_oom_kills: 0,
+            excused_kills: 0,
             is_memory_checked: false,
             executor: None,
             footprint: Arc::default(),
@@ -418,11 +418,22 @@ impl Limiter {
     /// Records that all kills so far were caused by a host-wide OOM.
     fn settle(&self, task: &TaskId, limited: &LimitedTask) {
         let counters = limited.counters().filter(|it| it.exceeded().is_none());
-        let kills = counters.map_or(0, |it| it.kills);
-        if kills > limited.host_oom_kills {
-            limited.record_host_oom_kills(kills);
+        self.excuse(task, limited, counters.map_or(0, |it| it.kills));
+    }
+
+    /// Records that no kill so far fails the task.
+    pub(crate) fn excuse_oom_kills(&self, task: &TaskId) {
+        let limited = self.tasks.lock().get(task).cloned();
+        if let Some(limited) = limited {
+            self.excuse(task, &limited, limited.counters().map_or(0, |it| it.kills));
+        }
+    }
+
+    fn excuse(&self, task: &TaskId, limited: &LimitedTask, kills: u64) {
+        if kills > limited.excused_kills {
+            limited.record_excused_kills(kills);
             if let Some(limited) = self.tasks.lock().get_mut(task) {
-                limited.host_oom_kills = kills;
+                limited.excused_kills = kills;
             }
         }
     }
@@ -524,7 +535,7 @@ mod tests {
             sandbox: root.join("sandbox"),
             cgroup: Some(TaskCgroup::of_test(cgroup.clone())),
             oom_counter: None,
-            host_oom_kills: 0,
+            excused_kills: 0,
             is_memory_checked: false,
             executor: None,
             footprint: Arc::default(),

@@ -62,6 +62,7 @@ fn state(sequence: u64, state: TaskStateRecord) -> Record {
         at_ms: 1_700_000_002_000,
         exit: None,
         failed_process: None,
+        is_down: false,
     })
 }
 

@@ -305,7 +305,9 @@ async fn serve_forever<R: TaskRunner>(
         };
         let sinks = (&status.routing, search.updates());
         let change = other.or(search.next());
+        runner.set_has_leader(!welcomed.is_guest);
         let end = link::serve(runner, forwarder, config, sinks, welcomed, change).await;
+        runner.set_has_leader(false);
         status.set(None);
         let mut backoff_delay = Duration::ZERO;
         match end {

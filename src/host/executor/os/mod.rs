@@ -38,7 +38,7 @@ pub(super) use mounts::{Tree, change_mount, mount_tmpfs, unshare_mounts};
 pub use namespaces::acquire_capabilities;
 pub(super) use namespaces::{create_network_namespace, create_user_namespace};
 pub(super) use namespaces::{
-    on_own_thread, skip_pid, unshare_cgroup_namespace, unshare_pid_namespace,
+    on_own_thread, renew_pid_namespace, skip_pid, unshare_cgroup_namespace, unshare_pid_namespace,
 };
 pub(super) use network::{set_loopback_up, spawn_helper};
 pub use pipe::reopenable_pipe;

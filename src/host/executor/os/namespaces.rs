@@ -90,6 +90,14 @@ pub(crate) fn unshare_pid_namespace() -> io::Result<()> {
     Ok(())
 }
 
+/// Replaces the namespace of [`unshare_pid_namespace`], which takes no process once its first one has exited.
+pub(crate) fn renew_pid_namespace() -> io::Result<()> {
+    let own = File::open("/proc/self/ns/pid")?;
+    // SAFETY: the call takes only integers, and affects only future children.
+    Errno::result(unsafe { libc::setns(own.as_raw_fd(), libc::CLONE_NEWPID) })?;
+    unshare_pid_namespace()
+}
+
 /// Uses up the next PID, with a child that copies nothing and exits at once.
 pub(crate) fn skip_pid() -> io::Result<()> {
     extern "C" fn exit(_: *mut libc::c_void) -> libc::c_int {

@@ -86,6 +86,8 @@ pub(crate) struct TaskDefinition {
     pub is_announced: bool,
     /// Whether the task starts no process, and runs until it is killed.
     pub is_idle: bool,
+    /// Whether a task that has been running goes down instead of terminating by itself, so that it can be restarted.
+    pub may_restart: bool,
     /// The task fails if it is still active after this time.
     pub timeout: Option<Duration>,
 }

@@ -17,12 +17,16 @@
 //! runs the final plan. *Killing* sends SIGKILL until no process is left. The terminal state is reported only then, so
 //! a terminal task has no processes.
 //!
+//! A task that may restart goes from Killing to *Down* instead, if it has ever been running and was not killed. From
+//! there it terminates with the same outcome, or returns to Active after a backoff. Its caller chooses which.
+//!
 //! Invariants ([`Supervisor::check_invariants`]): a process has at most one active run, starts only after all its
 //! predecessors have finished, and never exceeds `max_concurrency`; regular processes start only in Active, final ones
 //! only in Finalizing; exactly one terminal state is reported, and it is the last report.
 
 mod checks;
 mod definition;
+mod effect;
 mod exit;
 mod health;
 pub mod limits;
@@ -35,6 +39,7 @@ mod tests;
 pub(crate) use checks::CheckId;
 pub(crate) use definition::{ExposedPorts, PortPolicy};
 pub(crate) use definition::{HealthPolicy, Lifecycle, StatusCheck, TaskDefinition};
+pub(crate) use effect::{Effect, Endpoint, Run};
 pub use exit::Exit;
 pub(crate) use ports::RATE_LIMITED;
-pub(crate) use supervisor::{Effect, Endpoint, KillReason, Run, Supervisor};
+pub(crate) use supervisor::{KillReason, Supervisor};

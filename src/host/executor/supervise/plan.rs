@@ -68,6 +68,20 @@ impl Plan {
         })
     }
 
+    /// Starts both plans over. Run numbers continue, because they name the logs.
+    pub(super) fn reset(&mut self, now: Instant) {
+        for entry in &mut self.entries {
+            (entry.state, entry.failures, entry.last) = (ProcessState::Waiting(now), 0, None);
+        }
+    }
+
+    /// The process that stands for the whole task: one that has failed, or else the last that the task needs.
+    pub(super) fn main_process(&self) -> usize {
+        let regular = self.members(Phase::Regular);
+        let needed = regular.filter(|at| !self.definition.processes[*at].ephemeral);
+        self.failed().next().or(needed.last()).unwrap_or(0)
+    }
+
     pub(super) fn definition(&self) -> &TaskDefinition {
         &self.definition
     }

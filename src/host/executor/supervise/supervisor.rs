@@ -1,11 +1,13 @@
 //! The lifecycle of one task, from its first process to its terminal state.
 
 use super::checks::{CheckEvent, CheckId, Checks};
-use super::definition::TaskDefinition;
+use super::definition::{ExposedPorts, TaskDefinition};
+use super::effect::{Effect, Endpoint, Run};
 use super::exit::Exit;
 use super::plan::{Phase, Plan, RunOutcome};
 use super::ports::PortChecks;
 use crate::timeouts;
+use aurora_base::backoff::Backoff;
 use aurora_base::clock::Instant;
 use aurora_model::TaskState;
 use aurora_model::failure_text::TIMED_OUT;
@@ -17,23 +19,8 @@ use std::time::Duration;
 /// signaled.
 const LEADER_BUDGET_DIVISOR: u32 = 2;
 
-/// One run of one process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Run {
-    /// The index of the process in the definition.
-    pub process: usize,
-    /// Zero-based run number.
-    pub number: u32,
-}
-
-/// The task's HTTP shutdown endpoints.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Endpoint {
-    /// Called second: exit immediately.
-    Abort,
-    /// Called first: shut down gracefully.
-    Quit,
-}
+const RESTART_BACKOFF: Backoff =
+    Backoff::new(timeouts::RESTART_DELAY_MIN, timeouts::RESTART_DELAY_MAX);
 
 /// Reason for killing a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,41 +38,6 @@ impl KillReason {
             Self::ShutDown => "Told to shut down executor.",
         }
     }
-}
-
-/// An action for the runner. Effects must be applied in order.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
-    /// Run a status check, then call [`Supervisor::handle_checked`].
-    Check(CheckId),
-    /// Check for open connections to these ports, then call [`Supervisor::handle_connections`].
-    CheckConnections(Vec<u16>),
-    /// The task has terminated; this is the last effect.
-    End,
-    /// Send SIGKILL to every descendant.
-    KillAll,
-    /// Permanently withdraw the task from service discovery and routes.
-    Leave,
-    /// Post to an endpoint, then call [`Supervisor::handle_posted`].
-    Post(Endpoint),
-    /// Report that the running task is failing a check for this reason or, with `None`, that it has recovered.
-    Readiness(Option<String>),
-    /// Record and report a task state.
-    Report {
-        state: TaskState,
-        /// Reason for the transition.
-        message: Option<String>,
-    },
-    /// Start a run, then call `handle_started` or `handle_start_failed`.
-    Start(Run),
-    /// Cancel any checks in progress.
-    StopChecks,
-    /// Send SIGKILL to the process group of a run whose leader has just exited.
-    Sweep(Run),
-    /// Send the stop signal to every child that has not received it: run leaders and orphans.
-    Terminate,
-    /// Send SIGTERM to every descendant that existed at the first [`Effect::Terminate`] and has not been signaled.
-    TerminateAll,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,6 +66,10 @@ enum Stage {
         timeout_at: Instant,
         next_round: Instant,
     },
+    Down {
+        until: Instant,
+        is_restart_allowed: bool,
+    },
     Terminated,
 }
 
@@ -127,11 +83,15 @@ pub(crate) struct Supervisor {
     ports: PortChecks,
     /// When the task exceeds its timeout.
     expires: Option<Instant>,
-    is_running: bool,
+    /// When the task was reported as running, since its last restart.
+    running_since: Option<Instant>,
+    may_restart: bool,
+    /// The delay before the last restart; zero until the task has been down.
+    restart_delay: Duration,
     is_unready: bool,
     /// Whether the executor is known to have no children.
     is_childless: bool,
-    /// The terminal state and message imposed on the task, unless it terminates on its own.
+    /// The terminal state and message imposed on the task. One that stops on its own gets them once it has concluded.
     forced: Option<(TaskState, String)>,
     exit: Option<aurora_model::Exit>,
     failed_process: Option<usize>,
@@ -148,11 +108,13 @@ impl Supervisor {
         let mut new = Self {
             ports: PortChecks::new(&definition.exposed),
             expires: definition.timeout.map(|timeout| now + timeout),
+            may_restart: definition.may_restart,
             plan: Plan::new(definition)?,
             stage: Stage::Active,
             effects: VecDeque::new(),
             checks,
-            is_running: false,
+            running_since: None,
+            restart_delay: Duration::ZERO,
             is_unready: false,
             is_childless: true,
             forced: None,
@@ -196,20 +158,24 @@ impl Supervisor {
                 timeout_at,
                 next_round,
             } => Some(timeout_at.min(next_round)),
+            Stage::Down {
+                until,
+                is_restart_allowed,
+            } => is_restart_allowed.then_some(until),
             Stage::Terminated => None,
         };
         stage.into_iter().chain(self.checks.deadline()).min()
     }
 
-    /// Whether the task has been reported as running.
+    /// Whether the task has been reported as running since its last restart.
     pub(crate) fn has_started(&self) -> bool {
-        self.is_running
+        self.running_since.is_some()
     }
 
     /// Handles the start of a run.
     pub(crate) fn handle_started(&mut self, now: Instant, run: Run) {
         debug_assert_eq!(self.plan.active_run(run.process), Some(run.number));
-        if !self.is_running && self.stage == Stage::Active {
+        if !self.has_started() && self.stage == Stage::Active {
             self.ports.begin(now);
             self.update_readiness(now);
         }
@@ -240,6 +206,7 @@ impl Supervisor {
             Stage::Leaving { .. }
             | Stage::Notifying { .. }
             | Stage::Killing { .. }
+            | Stage::Down { .. }
             | Stage::Terminated => {
                 self.plan.stop_run(now, run.process);
             }
@@ -339,6 +306,7 @@ impl Supervisor {
     /// Kills the task. Safe to call while it is already terminating.
     pub(crate) fn kill(&mut self, now: Instant, reason: KillReason) {
         let end = || (TaskState::Killed, reason.message().to_owned());
+        self.forbid_restart();
         match self.stage {
             Stage::Active => self.shut_down(now, end()),
             Stage::Leaving { .. } => drop(self.forced.get_or_insert_with(end)),
@@ -362,9 +330,35 @@ impl Supervisor {
                 self.stage = Stage::Finalizing { until };
             }
             // The task is already being killed, or its outcome is final.
-            Stage::Notifying { .. } | Stage::Killing { .. } | Stage::Terminated => {}
+            Stage::Notifying { .. }
+            | Stage::Killing { .. }
+            | Stage::Down { .. }
+            | Stage::Terminated => {}
         }
         self.step(now);
+    }
+
+    /// Makes the task terminate instead of going down, or at once if it is down.
+    pub(crate) fn forbid_restart(&mut self) {
+        self.may_restart = false;
+        self.end_if_down();
+    }
+
+    /// Terminates a task that is down, with the outcome that it had then.
+    pub(crate) fn end_if_down(&mut self) {
+        if matches!(self.stage, Stage::Down { .. }) {
+            self.end();
+        }
+    }
+
+    /// Lets a task that is down restart after its backoff.
+    pub(crate) fn allow_restart(&mut self) {
+        if let Stage::Down {
+            is_restart_allowed, ..
+        } = &mut self.stage
+        {
+            *is_restart_allowed = true;
+        }
     }
 
     /// Fails the task with this message, for example after an exceeded limit, unless it is already terminating.
@@ -396,21 +390,21 @@ impl Supervisor {
     /// Reports RUNNING once all checks have passed, and changes of readiness afterwards.
     fn update_readiness(&mut self, now: Instant) {
         let port_failure = self.ports.failure();
-        if !self.is_running && port_failure.is_none() {
+        if !self.has_started() && port_failure.is_none() {
             // Not earlier: a health check that fails on a closed port would delay the task by a whole interval.
             self.checks.begin(now);
             if self.checks.have_passed() {
-                self.report_running();
+                self.report_running(now);
             }
         }
         let failure = port_failure.or_else(|| self.checks.failure());
-        if self.is_running && failure.is_some() != self.is_unready {
+        if self.has_started() && failure.is_some() != self.is_unready {
             self.is_unready = failure.is_some();
             self.effects.push_back(Effect::Readiness(failure));
         }
     }
 
-    fn report_running(&mut self) {
+    fn report_running(&mut self, now: Instant) {
         let definition = self.definition();
         let message = if !definition.checks.is_empty() {
             "Task is healthy."
@@ -419,13 +413,15 @@ impl Supervisor {
         } else {
             "No health-check defined, task is assumed healthy."
         };
-        self.is_running = true;
+        self.running_since = Some(now);
         self.report(TaskState::Running, Some(message.to_owned()));
     }
 
     /// Returns the deadline for the ports to become ready. Readiness never fails a running task.
     fn ready_by(&self) -> Option<Instant> {
-        self.ports.startup_deadline().filter(|_| !self.is_running)
+        self.ports
+            .startup_deadline()
+            .filter(|_| !self.has_started())
     }
 
     /// The message of an active task that has exceeded a timeout.
@@ -466,7 +462,7 @@ impl Supervisor {
         let is_exposed = !definition.exposed.ports.is_empty();
         let announced = definition.is_announced.then_some(timeouts::ENDPOINTS_DELAY);
         let delay = announced.max(is_exposed.then_some(timeouts::ROUTES_DELAY));
-        let Some(delay) = delay.filter(|_| self.is_running) else {
+        let Some(delay) = delay.filter(|_| self.has_started()) else {
             return self.stop_processes(now);
         };
         self.effects.push_back(Effect::Leave);
@@ -543,7 +539,7 @@ impl Supervisor {
         };
     }
 
-    /// The exit of the process that decided the outcome. `None` until the task terminates, and if it was killed.
+    /// The exit of the process that decided the outcome. `None` until the task has concluded, and if it was killed.
     pub(crate) fn exit(&self) -> Option<aurora_model::Exit> {
         self.exit
     }
@@ -554,7 +550,8 @@ impl Supervisor {
         Some(self.definition().processes[at].name.clone())
     }
 
-    fn end(&mut self) {
+    /// Decides the outcome once the processes have stopped. Nothing restarts beside one that is stuck in the kernel.
+    fn conclude(&mut self, now: Instant, is_empty: bool) {
         self.exit = self.plan.exit().filter(|_| self.forced.is_none());
         self.failed_process = self.plan.failed_process().filter(|_| self.forced.is_none());
         let natural = || {
@@ -567,6 +564,50 @@ impl Supervisor {
             }
         };
         let (state, message) = self.forced.take().unwrap_or_else(natural);
+        self.forced = Some((state, message.clone()));
+        let has_ever_run = self.has_started() || !self.restart_delay.is_zero();
+        if self.may_restart && has_ever_run && is_empty {
+            self.go_down(now, state, message);
+        } else {
+            self.end();
+        }
+    }
+
+    fn go_down(&mut self, now: Instant, state: TaskState, message: String) {
+        let ran = self
+            .running_since
+            .map_or(Duration::ZERO, |it| now.since(it));
+        let is_clean = state == TaskState::Finished && ran >= timeouts::CLEAN_RUN_MIN;
+        if is_clean || ran >= timeouts::FLAPPING_THRESHOLD {
+            self.restart_delay = Duration::ZERO;
+        }
+        self.restart_delay = RESTART_BACKOFF.double(self.restart_delay);
+        let process = &self.definition().processes[self.plan.main_process()];
+        let crashed = (!is_clean).then(|| process.name.clone());
+        self.effects.push_back(Effect::Down { message, crashed });
+        self.stage = Stage::Down {
+            until: now + self.restart_delay,
+            is_restart_allowed: false,
+        };
+    }
+
+    fn restart(&mut self, now: Instant) {
+        self.plan.reset(now);
+        let definition = self.plan.definition();
+        self.checks = Checks::new(&definition.checks);
+        self.ports = PortChecks::new(&ExposedPorts {
+            is_outage: false,
+            ..definition.exposed.clone()
+        });
+        self.expires = definition.timeout.map(|timeout| now + timeout);
+        (self.running_since, self.is_unready) = (None, false);
+        (self.forced, self.exit, self.failed_process) = (None, None, None);
+        self.effects.push_back(Effect::Restart);
+        self.stage = Stage::Active;
+    }
+
+    fn end(&mut self) {
+        let (state, message) = self.forced.take().expect("the task has concluded");
         self.report(state, Some(message));
         self.effects.push_back(Effect::End);
         self.stage = Stage::Terminated;
@@ -665,8 +706,9 @@ impl Supervisor {
                 timeout_at,
                 next_round,
             } => {
-                if (nothing_runs && self.is_childless) || timeout_at <= now {
-                    self.end();
+                let is_empty = nothing_runs && self.is_childless;
+                if is_empty || timeout_at <= now {
+                    self.conclude(now, is_empty);
                 } else if next_round <= now {
                     self.effects.push_back(Effect::KillAll);
                     self.stage = Stage::Killing {
@@ -675,7 +717,8 @@ impl Supervisor {
                     };
                 }
             }
-            Stage::Terminated => {}
+            Stage::Down { .. } if self.deadline().is_some_and(|at| at <= now) => self.restart(now),
+            Stage::Down { .. } | Stage::Terminated => {}
         }
     }
 

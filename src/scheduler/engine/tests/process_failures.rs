@@ -31,6 +31,7 @@ fn fail(world: &mut World, instance: u32, process: &str, streak: u32) {
         exit: None,
         restarted_at: None,
         ran_secs: None,
+        task_crashes: 0,
     };
     let (agent, failures) = (
         task.agent.clone().unwrap(),

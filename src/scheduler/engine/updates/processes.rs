@@ -39,14 +39,18 @@ pub(crate) fn failed_process(
 }
 
 /// Whether the failure of a process within `task` concerns an update.
-fn watches_processes(record: &UpdateRecord, task: &ScheduledTask) -> bool {
+fn watches_processes(
+    record: &UpdateRecord,
+    task: &ScheduledTask,
+    failure: &ProcessFailure,
+) -> bool {
     let update = record.update();
     if !update.settings.is_guarded() || resumed(record.status()) != UpdateStatus::RollingForward {
         return false;
     }
     // An update that only adds instances puts no working task at risk, and its processes may be failing only until a
     // job that they need is deployed.
-    if update.initial.is_empty() {
+    if update.initial.is_empty() && failure.task_crashes == 0 {
         return false;
     }
     // An update that only removes instances has no new version to judge.
@@ -86,7 +90,7 @@ impl Engine {
         let (task, updates) = (self.head.task(id)?, &mut self.leader.updates);
         let record = self.head.updates().active_of(task.job())?;
         let (update, known) = (record.update(), updates.restarting.get(id));
-        if !watches_processes(record, task) {
+        if !watches_processes(record, task, &latest) {
             return None;
         }
         // The report arrived after the task had stopped, or is not from the task's host.
@@ -100,7 +104,7 @@ impl Engine {
             return None;
         }
         let (data, process) = failed_process(task, &latest)?;
-        let counted = counted_failures(&data, &process, &latest);
+        let counted = counted_failures(&data, &process, &latest).max(latest.task_crashes);
         let since = match known {
             // The process failed again before it had recovered, so the progress deadline keeps running.
             Some(known) if known.until > now.mono => known.since,

@@ -104,6 +104,7 @@ fn scheduler_messages() -> Vec<SchedulerMessage> {
         named_secret_values: Default::default(),
         is_on_trial: false,
         is_outage: false,
+        restarts_without_leader: false,
     };
     vec![
         SchedulerMessage::Welcome {

@@ -126,6 +126,8 @@ pub struct Order {
     pub seed_task: Option<String>,
     /// For a backup, the start of its round, which tags its snapshot.
     pub round: Option<aurora_base::clock::Timestamp>,
+    /// Whether the executor starts the task again after a crash that no leader learns of.
+    pub restarts_without_leader: bool,
 }
 
 tagged_struct! {
@@ -138,7 +140,7 @@ tagged_struct! {
         23 is_revocable, 24 reserved_sequence, 25 feature_level, 26 runtime,
         27 data_paths, 28 existing_data, 29 is_secondary, 30 data_claims since 6, 31 build_key since 6,
         32 is_on_trial since 7, 33 is_build_step since 7, 34 seed_task since 9, 35 round since 9,
-        36 is_outage since 9,
+        36 is_outage since 9, 37 restarts_without_leader since 10,
     }
 }
 

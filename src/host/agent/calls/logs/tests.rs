@@ -85,6 +85,7 @@ impl Task {
             at_ms: 0,
             exit: None,
             failed_process: None,
+            is_down: false,
         };
         Record::Task(end).encode(&mut bytes);
         fs::write(self.path(paths::CHECKPOINT), bytes).unwrap();

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 mod random;
 mod readiness;
+mod restarts;
 mod world;
 
 use world::{World, check, names, process, task};

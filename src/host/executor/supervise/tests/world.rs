@@ -30,6 +30,7 @@ pub(super) fn task(processes: Vec<Process>) -> TaskDefinition {
         exposed: ExposedPorts::default(),
         is_announced: false,
         is_idle: false,
+        may_restart: false,
         timeout: None,
     }
 }
@@ -90,6 +91,8 @@ pub(super) struct World {
     /// Every reported change of readiness: the reason, or `None` for a recovery.
     pub(super) readiness: Vec<Option<String>>,
     pub(super) has_left: bool,
+    /// For each time that the task was down, the process that had crashed.
+    pub(super) downs: Vec<Option<String>>,
     /// Ports with an open connection.
     pub(super) connected: BTreeSet<u16>,
 }
@@ -124,6 +127,7 @@ impl World {
             is_over: false,
             readiness: Vec::new(),
             has_left: false,
+            downs: Vec::new(),
             connected: BTreeSet::new(),
         };
         world.settle();
@@ -161,7 +165,9 @@ impl World {
                     let is_open = ports.iter().any(|port| self.connected.contains(port));
                     self.supervisor.handle_connections(self.now, is_open);
                 }
+                Effect::Down { crashed, .. } => self.downs.push(crashed),
                 Effect::End => self.is_over = true,
+                Effect::Restart => assert!(self.running.is_empty() && self.orphans == 0),
                 Effect::Leave => self.has_left = true,
                 Effect::Readiness(failure) => self.readiness.push(failure),
                 Effect::KillAll => {

@@ -59,6 +59,7 @@ fn process_crash_loop_is_detected_in_running_task() {
                 at: at(0),
                 restarted_at: Some(at(0)),
                 ran_secs,
+                task_crashes: 0,
             });
         });
         assert_eq!(cluster.health(secs).condition == C::CrashLoop, is_found);
