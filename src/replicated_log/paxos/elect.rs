@@ -178,6 +178,10 @@ impl Replica {
         rng: &mut Rng,
     ) {
         self.seen = self.seen.max(promised);
+        // Since the pre-vote began, this replica may have learned of its removal, or its owner may have withdrawn.
+        if matches!(self.role, Role::PreCandidate(_)) && !self.may_campaign() {
+            return self.follow(now, rng);
+        }
         let Role::PreCandidate(pre_candidate) = &mut self.role else {
             return;
         };

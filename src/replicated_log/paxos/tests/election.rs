@@ -172,3 +172,17 @@ fn followers_stagger_campaigns_after_losing_leader() {
         assert!((55..=60).contains(&deadlines[1]), "{deadlines:?}");
     }
 }
+
+#[test]
+fn replica_that_becomes_ineligible_during_the_pre_vote_does_not_campaign() {
+    let mut driven = TestReplica::new(recovered(&[1, 2, 3]));
+    driven.pass_deadline();
+    assert!(sent(&driven.effects()).contains(&&Body::PreVote));
+    driven.core.set_warm(NOW, false, &mut driven.rng);
+    let grant = Body::PreVoteReply {
+        is_granted: true,
+        promised: Ballot::ZERO,
+    };
+    let effects = driven.receive(2, ballot(1, 1), grant);
+    assert!(sent(&effects).is_empty(), "{effects:?}");
+}
