@@ -501,7 +501,7 @@ impl Runner {
                 self.start.announcer = self.held_announcer.take();
             }
             // Withdraw a terminating task from service discovery.
-            if ends_task(&effect)
+            if effect.ends_task()
                 && let Some(announcer) = &mut self.start.announcer
             {
                 announcer.leave(clock::now());
@@ -784,25 +784,5 @@ impl Runner {
             Some(Ok(call)) => self.call = Some(call),
             Some(Err(_)) | None => self.start.supervisor.handle_posted(now, false),
         }
-    }
-}
-
-fn ends_task(effect: &Effect) -> bool {
-    match effect {
-        Effect::Down { .. }
-        | Effect::End
-        | Effect::KillAll
-        | Effect::Leave
-        | Effect::Post(_)
-        | Effect::StopChecks
-        | Effect::Terminate
-        | Effect::TerminateAll => true,
-        Effect::Check(_)
-        | Effect::CheckConnections(_)
-        | Effect::Readiness(_)
-        | Effect::Report { .. }
-        | Effect::Restart
-        | Effect::Start(_)
-        | Effect::Sweep(_) => false,
     }
 }

@@ -64,3 +64,25 @@ pub(crate) enum Effect {
     /// Send SIGTERM to every descendant that existed at the first [`Effect::Terminate`] and has not been signaled.
     TerminateAll,
 }
+
+impl Effect {
+    pub(crate) fn ends_task(&self) -> bool {
+        match self {
+            Self::Down { .. }
+            | Self::End
+            | Self::KillAll
+            | Self::Leave
+            | Self::Post(_)
+            | Self::StopChecks
+            | Self::Terminate
+            | Self::TerminateAll => true,
+            Self::Check(_)
+            | Self::CheckConnections(_)
+            | Self::Readiness(_)
+            | Self::Report { .. }
+            | Self::Restart
+            | Self::Start(_)
+            | Self::Sweep(_) => false,
+        }
+    }
+}
