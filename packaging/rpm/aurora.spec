@@ -424,6 +424,30 @@ fi
 - The executor that a wrapper starts, and an observer on Mesos, must be of 0.9.0
   or later. The upgrade closes the connections of a forwarder of 0.6.0 or
   earlier that is still running.
+- A batch job or cron run that ends while its host is cut off keeps its result,
+  and is not repeated, unless another host has taken it over.
+- Placement prefers hosts on which a version has not just failed. status and
+  doctor name a host on which a job fails while it works elsewhere. An agent
+  that has disconnected gets no more tasks.
+- At level 10, a drain moves a service that deploys side by side in the same
+  way. It waits while the job has an active update, or the new task fails. Use
+  --force to stop the task first.
+- Without a leader, a host restarts a crashed service by itself. This applies to
+  tasks that start at level 10: run aurora restart to include older ones.
+- A tolerated failure of a health check no longer leaves a service without
+  traffic, and tasks in system containers and images start at a random PID.
+  Running tasks gain both when they are replaced.
+- A release is rolled back if its probed page worked before, and now answers
+  400, 404 or a redirect loop. To remove a home page, give the port a check.
+- One client's failing requests no longer roll back a release while other
+  requests succeed, and a crawler no longer hides a broken page.
+- A scheduler that has missed an election can take over from a leader that
+  declines its term.
+- The scheduler's log names lost and timed-out tasks, and explains slow writes,
+  high load and status 500.
+- Without systemd, monit replaces a hung daemon with its default timeouts. The
+  init script kills a scheduler after 20 seconds, and its status action exits
+  with 4 if an ordinary user cannot tell.
 
 * Mon Jan 04 2027 The Aurora developers <aurora@aurora.invalid> - 0.9.0-1
 - Feature level 9. Read upgrade.md in the manual first: it lists the changes
