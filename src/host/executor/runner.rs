@@ -558,6 +558,12 @@ impl Runner {
         ));
         self.terminator = Terminator::default();
         self.oom.forget_kills();
+        // The version has been accepted, and has no predecessor to be compared with.
+        let RunnerSetup {
+            order, definition, ..
+        } = &mut self.start;
+        (order.is_secondary, order.is_on_trial) = (false, false);
+        self.readiness_probes = ReadinessProbe::all(definition, order);
         self.start.announcer.iter_mut().for_each(Announcer::rejoin);
         if self.start.setup.is_nested
             && let Err(error) = renew_pid_namespace()

@@ -10,9 +10,11 @@ use serde_json::Value;
 use std::fs;
 use std::process::Stdio;
 
-const SERVER: &str = "import http.server, os
+const SERVER: &str = "import http.server, os, sys
 class Handler(http.server.BaseHTTPRequestHandler):
-    def do_GET(self): self.send_response(200); self.send_header('Content-Length', '0'); self.end_headers()
+    def do_GET(self):
+        with open(sys.argv[1], 'a') as file: file.write('.')
+        self.send_response(200); self.send_header('Content-Length', '0'); self.end_headers()
     def do_POST(self): os._exit(1)
 http.server.HTTPServer(('', int(os.environ['PORT'])), Handler).serve_forever()";
 
@@ -29,7 +31,9 @@ fn site_comes_back_and_the_next_leader_shows_the_crash() {
     }
     let (mut world, port) = (started("leaderless-site"), free_port());
     write(&world, "server.py", SERVER);
-    let fields = format!("instances=1, command='python3 server.py', expose={port}");
+    create_shared_dir(&world.path("out"));
+    let fields =
+        format!("instances=1, command='python3 server.py {{{{dir}}}}/out/requests', expose={port}");
     deploy(&world, &fields, &[], 0);
     let request = |method| exchange(port, format!("{method} / HTTP/1.0\r\n\r\n").as_bytes());
     let serves = || request("GET").is_ok_and(|it| it.0 == 200);
@@ -37,7 +41,10 @@ fn site_comes_back_and_the_next_leader_shows_the_crash() {
     let tasks = tasks_with_retries(&world).len();
 
     world.kill_scheduler();
+    let requests = || read(&world, "out/requests").len();
+    let before = requests();
     drop(request("POST"));
+    wait("the probe of the home page", || requests() > before);
     wait("the restart", serves);
     world.start_scheduler();
     wait("the crash in the status", || restarts(&world) == Some(1));

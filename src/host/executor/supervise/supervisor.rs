@@ -583,7 +583,8 @@ impl Supervisor {
         }
         self.restart_delay = RESTART_BACKOFF.double(self.restart_delay);
         let process = &self.definition().processes[self.plan.main_process()];
-        let crashed = (!is_clean).then(|| process.name.clone());
+        // A lost task is the fault of its host.
+        let crashed = (!is_clean && state != TaskState::Lost).then(|| process.name.clone());
         self.effects.push_back(Effect::Down { message, crashed });
         self.stage = Stage::Down {
             until: now + self.restart_delay,
