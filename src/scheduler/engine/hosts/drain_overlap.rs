@@ -27,9 +27,9 @@ pub(super) enum Progress {
 }
 
 /// Returns the settings with which the task's version was deployed, if they replace it side by side.
-fn settings<'t>(tables: &'t Tables, task: &ScheduledTask) -> Option<&'t UpdateSettings> {
+pub(crate) fn settings<'t>(tables: &'t Tables, task: &ScheduledTask) -> Option<&'t UpdateSettings> {
     let config = &task.config;
-    if !config.is_service || task.is_secondary || exclusive_resource(&config.runtime).is_some() {
+    if !config.is_service || exclusive_resource(&config.runtime).is_some() {
         return None;
     }
     let mut versions = tables.stored_record(task.job())?.versions().iter();
@@ -41,6 +41,7 @@ fn settings<'t>(tables: &'t Tables, task: &ScheduledTask) -> Option<&'t UpdateSe
 pub(super) fn applies_to(step: &Step<'_>, task: &ScheduledTask) -> bool {
     step.context.level >= FEATURE_LEVEL
         && task.status == ScheduleStatus::Running
+        && !task.is_secondary
         && settings(&step.tables, task).is_some()
         && !InjectedBug::StopBeforeMove.is_on()
 }
@@ -115,8 +116,8 @@ impl Engine {
             .ages
             .of(now, new.last_event_at().unwrap_or_default());
         let host = new.agent.as_ref().and_then(|it| self.leader.hosts.get(it));
-        if host.is_some_and(|it| it.connected) && !self.is_down(new) {
-            if self.is_handover_due(old, age, settings) {
+        if host.is_some_and(|it| it.connected) && !self.is_down(now, new) {
+            if self.is_handover_due(now, old, age, settings) {
                 return Some(Progress::Ready);
             }
             return Some(Progress::Waiting(DrainHold::Replacement));

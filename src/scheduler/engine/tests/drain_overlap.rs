@@ -1,6 +1,7 @@
 //! A drain of a service that deploys side by side.
 
 use super::maintenance::{drain, mode};
+use super::process_failures::{DATA, fail_in};
 use super::readiness::exposed;
 use super::temporary::{cluster, hosts, join};
 use super::updates::{settings, start};
@@ -151,4 +152,26 @@ fn replacement_of_an_http_service_is_on_trial() {
         world.learn();
     }
     assert!(matches!(&world.orders[0], DriverCommand::Launch { order, .. } if order.is_on_trial));
+}
+
+#[test]
+fn replacement_does_not_take_over_while_its_process_keeps_failing() {
+    let mut config = config("j", |it| it.is_service = true);
+    config.executor.as_mut().unwrap().data = Some(DATA.into());
+    let mut world = deployed_with(config, true, 1);
+    world.submit(&drain(&["a"], 3_600));
+    world.run_all();
+    let new = world
+        .tables()
+        .secondary_tasks(&key("j"))
+        .next()
+        .cloned()
+        .unwrap();
+    for streak in 1..6 {
+        fail_in(&mut world, &new, "main", streak);
+        wait(&mut world, WATCH / 2);
+        assert_eq!(hosts(&world, "j"), ["a"]);
+    }
+    wait(&mut world, WATCH);
+    assert_eq!(hosts(&world, "j"), ["b"]);
 }

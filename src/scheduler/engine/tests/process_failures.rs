@@ -5,12 +5,13 @@ use super::updates::{change, start, version, with_job};
 use super::world::World;
 use crate::command::UpdateChange;
 use aurora_model::{
-    ScheduleStatus as T, UpdateFailureCause as Cause, UpdateKey, UpdateSettings, UpdateStatus as S,
+    ScheduleStatus as T, ScheduledTask, UpdateFailureCause as Cause, UpdateKey, UpdateSettings,
+    UpdateStatus as S,
 };
 use aurora_protocol::driver::DriverEvent;
 use aurora_protocol::usage::ProcessFailure;
 
-const DATA: &str = r#"{"task": {"constraints": [{"order": ["setup", "main"]}], "processes": [
+pub(super) const DATA: &str = r#"{"task": {"constraints": [{"order": ["setup", "main"]}], "processes": [
     {"name": "main", "max_failures": 0}, {"name": "setup", "max_failures": 0}, {"name": "limited", "max_failures": 9},
     {"name": "helper", "max_failures": 0, "ephemeral": true}]}}"#;
 
@@ -24,6 +25,10 @@ fn update(world: &mut World, count: u32, settings: UpdateSettings) -> UpdateKey 
 
 fn fail(world: &mut World, instance: u32, process: &str, streak: u32) {
     let task = world.member(instance);
+    fail_in(world, &task, process, streak);
+}
+
+pub(super) fn fail_in(world: &mut World, task: &ScheduledTask, process: &str, streak: u32) {
     let failure = ProcessFailure {
         process: process.to_owned(),
         streak,

@@ -16,6 +16,7 @@
 use super::super::commands::check_quota;
 use super::super::step::{Reason, Step};
 use super::view::UpdatedJob;
+use aurora_base::clock::Now;
 use aurora_model::{
     Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig, TaskId, UpdateSettings,
     UpdateStatus,
@@ -29,18 +30,15 @@ use std::time::Duration;
 use crate::{Engine, timeouts};
 
 impl Engine {
-    pub(crate) fn is_down(&self, task: &ScheduledTask) -> bool {
-        task.status != ScheduleStatus::Running || self.is_reported_unready(task)
-    }
-
     /// Whether a replacement that has been up for `age` takes over. If `old` is down, waiting would prolong an outage.
     pub(crate) fn is_handover_due(
         &self,
+        now: Now,
         old: &ScheduledTask,
         age: Duration,
         settings: &UpdateSettings,
     ) -> bool {
-        self.is_down(old) || age >= settings.min_wait()
+        self.is_down(now, old) || age >= settings.min_wait()
     }
 }
 
@@ -92,9 +90,9 @@ impl UpdatedJob<'_> {
         }
         let settings = &self.record.update().settings;
         if settings.switch {
-            return self.engine.is_down(old) || self.is_batch_ready();
+            return self.engine.is_down(self.now, old) || self.is_batch_ready();
         }
-        self.engine.is_handover_due(old, age, settings)
+        self.engine.is_handover_due(self.now, old, age, settings)
     }
 
     /// Whether `old` must stop to make room for its pending replacement.

@@ -11,7 +11,9 @@ use aurora_policy::update::resumed;
 use aurora_protocol::usage::{LOOP_FAILURES, ProcessFailure, STABLE_RUN};
 use aurora_storage::{Tables, UpdateRecord};
 
+use crate::hosts::drain_overlap;
 use crate::timeouts;
+use std::time::Duration;
 
 /// The process failures within a new task.
 #[derive(Debug)]
@@ -79,20 +81,40 @@ fn counted_failures(task: &Task, process: &Process, latest: &ProcessFailure) -> 
 }
 
 impl Engine {
-    /// Records a failure for the job's update. Returns `None` if it concerns none.
+    /// Returns for how long a new task has counted as down because its processes fail.
+    pub(crate) fn restarting_for(&self, now: Now, task: &ScheduledTask) -> Option<Duration> {
+        let restarting = self.leader.updates.restarting.get(&task.id)?;
+        (now.mono < restarting.until).then(|| now.mono.since(restarting.since))
+    }
+
+    /// Whether a task does not serve. It stays RUNNING while it fails its check, or while the executor restarts a
+    /// process.
+    pub(crate) fn is_down(&self, now: Now, task: &ScheduledTask) -> bool {
+        task.status != ScheduleStatus::Running
+            || self.is_reported_unready(task)
+            || self.restarting_for(now, task).is_some()
+    }
+
+    /// Records a failure for the job's update, or for a drain that moves it. Returns `None` if it concerns neither.
     pub(crate) fn handle_process_failure(
         &mut self,
         now: Now,
         agent: &AgentId,
         id: &TaskId,
-        latest: ProcessFailure,
+        mut latest: ProcessFailure,
     ) -> Option<()> {
         let (task, updates) = (self.head.task(id)?, &mut self.leader.updates);
-        let record = self.head.updates().active_of(task.job())?;
-        let (update, known) = (record.update(), updates.restarting.get(id));
-        if !watches_processes(record, task, &latest) {
-            return None;
-        }
+        let settings = match self.head.updates().active_of(task.job()) {
+            Some(record) => {
+                // The count covers the task's whole life.
+                if task.events.first()?.at < record.created() {
+                    latest.task_crashes = 0;
+                }
+                watches_processes(record, task, &latest).then_some(&record.update().settings)?
+            }
+            None => drain_overlap::settings(&self.head, task).filter(|_| task.is_secondary)?,
+        };
+        let known = updates.restarting.get(id);
         // The report arrived after the task had stopped, or is not from the task's host.
         if task.status != ScheduleStatus::Running || task.agent.as_ref() != Some(agent) {
             return None;
@@ -110,7 +132,7 @@ impl Engine {
             Some(known) if known.until > now.mono => known.since,
             Some(_) | None => now.mono,
         };
-        let watch = update.settings.min_wait().max(timeouts::PROCESS_WATCH_MIN);
+        let watch = settings.min_wait().max(timeouts::PROCESS_WATCH_MIN);
         let restarting = Restarting {
             latest,
             counted,

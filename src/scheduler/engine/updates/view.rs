@@ -22,7 +22,7 @@ use std::time::Duration;
 pub(super) struct UpdatedJob<'a> {
     pub(super) engine: &'a Engine,
     pub(super) record: &'a UpdateRecord,
-    now: Now,
+    pub(super) now: Now,
     forecast: OnceCell<Forecast>,
     pub(super) is_batch_ready: OnceCell<bool>,
     pub(super) silent_hosts: OnceCell<Vec<(AgentId, Duration)>>,
@@ -200,11 +200,7 @@ impl JobView for UpdatedJob<'_> {
         if is_unknown {
             return Availability::Unknown;
         }
-        if task.status != ScheduleStatus::Running {
-            return Availability::Down;
-        }
-        // A task stays RUNNING while it fails its check, or while the executor restarts a process.
-        if self.engine.is_reported_unready(task) || self.restarting_for(task).is_some() {
+        if self.engine.is_down(self.now, task) {
             return Availability::Down;
         }
         Availability::Up
@@ -317,11 +313,7 @@ impl JobView for UpdatedJob<'_> {
     }
 
     fn restarting_for(&self, task: &ScheduledTask) -> Option<Duration> {
-        let restarting = self.engine.leader.updates.restarting.get(&task.id)?;
-        if self.now.mono >= restarting.until {
-            return None;
-        }
-        Some(self.now.mono.since(restarting.since))
+        self.engine.restarting_for(self.now, task)
     }
 
     fn now(&self) -> Instant {
