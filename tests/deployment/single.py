@@ -30,7 +30,7 @@ def readme_commands_work_for_root(cluster):
     host.write("/etc/fstab", "/disks/log /var/lib/aurora/scheduler/db none bind\n")
     host.boot()
     host.run("mkdir target; mv /srv/packages/current target/packages")
-    host.run(documented("README.md", "apt install"))
+    host.run(documented("README.md", "apt install").replace("sudo ", ""))
     # Later steps stop the daemons.
     host.run("monit summary; monit unmonitor aurora-scheduler; systemctl disable --now monit")
     example = "local/nobody/devel/hello_world /usr/share/doc/aurora-tools/examples/hello_world.aurora"
