@@ -14,8 +14,13 @@ pub(super) fn describe_failed_watch(evidence: &Evidence) -> String {
         0 => "the previous version had no recent request".to_owned(),
         count => format!("the previous version failed {} of {count}", old.failures),
     };
-    let counted = (new.requests > 0)
-        .then(|| format!("{} of {} requests ({kinds})", new.failures, new.requests));
+    let kinds = if kinds.is_empty() {
+        kinds
+    } else {
+        format!(" ({kinds})")
+    };
+    let counted =
+        (new.requests > 0).then(|| format!("{} of {} requests{kinds}", new.failures, new.requests));
     let repeated = evidence.new.outcomes().repeated;
     let repeated =
         (repeated > 0).then(|| format!("{repeated} requests of a client that had failed before"));
