@@ -287,16 +287,26 @@ pub(crate) fn newly_ignored_by_git(
         return Ok(None);
     }
     let [_, _, (_, removed)] = changes(session, job, deployed)?;
-    let (removed, mut names) = (
-        Vec::from_iter(removed.iter().map(PathBuf::from)),
-        Vec::new(),
-    );
+    let removed = Vec::from_iter(removed.iter().map(PathBuf::from));
+    let mut found = BTreeMap::new();
     for (tree, _) in trees {
-        let ignored = tree
-            .packed_without_git(&removed)
-            .map_err(CommandError::failure)?;
-        names.extend(ignored.iter().map(|it| tree.shown(it)));
+        for target in tree
+            .successors_of(&removed)
+            .map_err(CommandError::failure)?
+        {
+            found.insert(
+                target.to_string_lossy().into_owned(),
+                tree.shown(&tree.source_of(&target)),
+            );
+        }
     }
+    for archive in &job.archives {
+        let uploaded = archive
+            .list()
+            .map_err(|it| CommandError::failure(it.to_string()))?;
+        found.retain(|path, _| !uploaded.contains_key(path));
+    }
+    let mut names = Vec::from_iter(found.into_values());
     review::truncate_names(&mut names);
     Ok((!names.is_empty()).then(|| names.join(", ")))
 }

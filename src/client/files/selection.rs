@@ -147,8 +147,12 @@ impl Selection {
 
 /// Whether `.gitignore` files exclude a file, for a job file in the directory `base`.
 pub(super) fn is_in_gitignore(base: &Path, source: &Path) -> bool {
-    let real = source.canonicalize().unwrap_or_default();
-    git_files_above(base, &real).is_ok_and(|(_, is_ignored)| is_ignored)
+    is_real_path_in_gitignore(base, &source.canonicalize().unwrap_or_default())
+}
+
+/// Like [`is_in_gitignore`], for a path without symlinks. It need not exist.
+pub(super) fn is_real_path_in_gitignore(base: &Path, real: &Path) -> bool {
+    git_files_above(base, real).is_ok_and(|(_, is_ignored)| is_ignored)
 }
 
 /// Returns the root of the Git checkout that contains `path`, which must have no symlinks.

@@ -1,7 +1,7 @@
 //! Selects the entries that one `Files(...)` contains, and their paths in the sandbox.
 
 use super::ignore::{self, IgnoreFile};
-use super::selection::{Inclusion, Selection, is_in_gitignore};
+use super::selection::{Inclusion, Selection, is_in_gitignore, is_real_path_in_gitignore};
 use super::{bytecode, checkout};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -238,22 +238,45 @@ impl Tree {
         )
     }
 
-    /// Returns the local files that would be packed at these sandbox paths without `gitignore`.
-    pub(super) fn packed_without_git(&self, targets: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
-        let with_parents = targets.iter().flat_map(|it| it.ancestors());
+    /// Returns the local files that would be packed without `gitignore`, by their sandbox paths. `targets` limits them.
+    fn packed_without_git(&self, targets: Option<&[PathBuf]>) -> Result<Vec<PathBuf>, String> {
+        let with_parents = targets.map(|it| it.iter().flat_map(|it| it.ancestors()));
         let tree = Self {
             uses_gitignore: false,
-            only: Some(with_parents.map(Path::to_owned).collect()),
+            only: with_parents.map(|it| it.map(Path::to_owned).collect()),
             ..self.clone()
         };
-        let mut sources = Vec::new();
+        let mut found = Vec::new();
         tree.walk(&mut |entry| {
             if !entry.metadata.is_dir() {
-                sources.push(entry.source.to_owned());
+                found.push(entry.target.to_owned());
             }
             Ok(())
         })?;
-        Ok(sources)
+        Ok(found)
+    }
+
+    /// Returns the sandbox paths that only `gitignore` may keep out of the upload, and that stand for `removed` ones.
+    pub(super) fn successors_of(&self, removed: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
+        // A bundler gives its output new names, so an ignored file that is gone stands for its whole directory.
+        let exists = |target: &&Path| self.source_of(target).symlink_metadata().is_ok();
+        let real = self.source.canonicalize().unwrap_or_default();
+        let mut rebuilt = BTreeSet::new();
+        for target in removed {
+            if let Ok(below) = target.strip_prefix(&self.target)
+                && let Some(directory) = target.ancestors().find(exists).filter(|it| it != target)
+                && !rebuilt.contains(directory)
+                && is_real_path_in_gitignore(&self.base, &real.join(below))
+            {
+                rebuilt.insert(directory);
+            }
+        }
+        let mut found = self.packed_without_git(Some(removed))?;
+        if !rebuilt.is_empty() {
+            let all = self.packed_without_git(None)?.into_iter();
+            found.extend(all.filter(|it| it.ancestors().any(|it| rebuilt.contains(it))));
+        }
+        Ok(found)
     }
 
     /// Returns the ignore files that apply from outside the tree.

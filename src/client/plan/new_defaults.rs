@@ -45,16 +45,6 @@ pub(crate) fn check(
                 .to_owned(),
         );
     }
-    if !old.has_clean_workdir
-        && let Some(DataDirectory { name, .. }) =
-            pathless.find(|new| old.data.iter().any(|it| it.name == new.name))
-    {
-        choices.push(format!(
-            "HOME is no longer its working directory, so a link to data '{name}' in one is missing in the other. If \
-             the job creates such a link, let Data('{name}', 'PATH') create it instead. Otherwise add \
-             clean_workdir=True. Or keep the old layout with clean_workdir=False."
-        ));
-    }
     // A clean working directory shows that Git's rules were applied, unless the file has asked for it.
     let (deployed, is_clean) = (
         digests(Some(current)),
@@ -73,9 +63,22 @@ pub(crate) fn check(
                       Files('.', gitignore=True).";
         choices.extend(found.map(|it| format!("{it}. {remedy}")));
     }
-    // A removed job keeps only its versions.
+    // A removed job keeps only its versions and its data.
     let is_recorded = versions.application.is_some() || versions.is_stopped;
-    if choices.is_empty() || !is_recorded && current_job(session, key)?.is_none() {
+    if !choices.is_empty() && !is_recorded && current_job(session, key)?.is_none() {
+        choices.clear();
+    }
+    if !old.has_clean_workdir
+        && let Some(DataDirectory { name, .. }) =
+            pathless.find(|new| old.data.iter().any(|it| it.name == new.name))
+    {
+        choices.push(format!(
+            "HOME is no longer its working directory, so a link to data '{name}' in one is missing in the other. If \
+             the job creates such a link, let Data('{name}', 'PATH') create it instead. Otherwise add \
+             clean_workdir=True. Or keep the old layout with clean_workdir=False."
+        ));
+    }
+    if choices.is_empty() {
         return Ok(());
     }
     Err(CommandError::failure(format!(

@@ -211,6 +211,8 @@ fn job_that_may_link_to_its_data_moves_only_once_its_file_chooses() {
     let world = old.upgrade();
     let unchanged = deploy_line(&world, "edition = 2", linking);
     assert_has(&run(&world, &unchanged, 4), &["Data('d', 'PATH')"]);
+    run(&world, &format!("job remove --yes {}", key("web")), 0);
+    assert_has(&run(&world, &unchanged, 4), &["Data('d', 'PATH')"]);
     for choice in ["clean_workdir=True", "clean_workdir=False"] {
         let chosen = deploy_line(&world, "edition = 2", &format!("{linking}, {choice}"));
         run(&world, &format!("{chosen} --dry-run"), 0);
@@ -247,6 +249,32 @@ jobs = [Job(name='a', role='{}', command='true', cron_schedule='0 3 29 2 *', cle
         &["Git ignores: .env."],
     );
     run(&world, &deploy(&world, "Files('.', gitignore=True)"), 0);
+}
+
+#[test]
+fn ignored_output_that_was_rebuilt_under_new_names_must_be_chosen_too() {
+    let old = OldCluster::without_agent("stored-rebuilt", PREVIOUS, &[]);
+    write(&old.world, ".gitignore", "dist/");
+    let deploy = |world: &World, files: &str, build: &str| {
+        std::fs::remove_dir_all(world.path("app/dist")).unwrap_or_default();
+        write(world, &format!("dist/{build}/app.js"), "1");
+        let source = format!(
+            "edition = 2
+jobs = [Job(name='a', role='{}', command='true', cron_schedule='0 3 29 2 *', clean_workdir=False, files={files})]",
+            role()
+        );
+        write(world, "app.aurora", &source);
+        format!("deploy --yes {}", world.path("app/app.aurora").display())
+    };
+    old.run(&deploy(&old.world, "'.'", "111"));
+    let world = old.upgrade();
+    assert_has(
+        &run(&world, &deploy(&world, "'.'", "222"), 4),
+        &["Git ignores: dist/222/app.js."],
+    );
+    for build in ["222", "333"] {
+        run(&world, &deploy(&world, "['.', 'dist']", build), 0);
+    }
 }
 
 #[test]
