@@ -155,9 +155,33 @@ fn await_finished(
             culprit = instance_of(task);
             Failure::of_obstacle(session, key, &obstacle)
         };
-        let state = cancel(session, key, &awaited, culprit, &failure.cause)?;
+        // Without its task, the scheduler could not take the result of such a run, and the next deploy would repeat it.
+        let (cut_off, reachable): (Vec<_>, Vec<_>) =
+            awaited.into_iter().partition(|it| is_cut_off(it, &tasks));
+        let mut state = cancel(session, key, &reachable, culprit, &failure.cause)?;
+        if !cut_off.is_empty() {
+            let instances = name_instances(&cut_off.into_iter().filter_map(instance_of).collect());
+            let advice = "Deploy again once it is back or removed.";
+            state = format!("{state} May still run on an unreachable host: {instances}. {advice}")
+                .trim_start()
+                .to_owned();
+        }
         return Err(failure.into_error(key, &state));
     }
+}
+
+/// Whether a task is on an unreachable host, or waits to replace one that is.
+fn is_cut_off(task: &ScheduledTask, tasks: &[ScheduledTask]) -> bool {
+    use ScheduleStatus::{Lost, Partitioned, Pending};
+    let was_given_up = |it: &ScheduledTask| {
+        let mut history = it.task_events.iter().rev().map(|it| it.status);
+        (history.next(), history.next()) == (Some(Some(Lost)), Some(Some(Partitioned)))
+    };
+    let ancestor = tasks
+        .iter()
+        .find(|it| task.ancestor_id.as_deref() == Some(id_of(it)));
+    task.status == Some(Partitioned)
+        || task.status == Some(Pending) && ancestor.is_some_and(was_given_up)
 }
 
 /// Whether a task was probably meant as a service. Any other, such as a migration, may run for as long as it needs.
