@@ -35,6 +35,10 @@ pub struct FailedHosts<'a> {
 
 impl<'a> FailedHosts<'a> {
     pub fn of(tables: &'a Tables, config: &Arc<TaskConfig>, age: Age<'_>) -> Self {
+        // Instances with data differ in more than their hosts, and stay where they have started.
+        if !config.runtime.data.is_empty() {
+            return Self::default();
+        }
         let is_same = |task: &&Arc<ScheduledTask>| task.agent.is_some() && task.config == *config;
         let ended = tables
             .job(&config.job)

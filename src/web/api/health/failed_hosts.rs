@@ -12,8 +12,7 @@ use aurora_thrift::api;
 
 pub(super) fn cause(now: Timestamp, tables: &Tables, record: &JobRecord) -> Option<JobCause> {
     let (job, current) = (record.key(), &record.current().job.task);
-    // Instances with data differ in more than their hosts.
-    if tables.hosts().nth(1).is_none() || !current.runtime.data.is_empty() {
+    if tables.hosts().nth(1).is_none() {
         return None;
     }
     let last = || tables.task(&tables.job(job)?.ended().next_back()?.1);
