@@ -83,7 +83,10 @@ fn agent_offers_its_host_and_stops_on_shutdown() {
         for (on, state) in [(true, AgentState::Draining), (false, AgentState::Ready)] {
             drain.set(on).unwrap();
             assert_eq!(dir.join("draining").exists(), on);
-            let event = rt::timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
+            let mut event = rt::timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
+            if let DriverEvent::AgentDisconnected(_) = event {
+                event = rt::timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
+            }
             let DriverEvent::AgentUp { offer: next, .. } = event else {
                 panic!("not an AgentUp: {event:?}");
             };

@@ -146,12 +146,16 @@ fn replacement_of_an_http_service_is_on_trial() {
     config.job = key("j");
     let mut world = deployed_with(config, true, 1);
     world.submit(&drain(&["a"], 3_600));
-    while world.orders.is_empty() {
+    for _ in 0..20 {
         world.pass(Duration::from_millis(100));
         world.turn();
         world.learn();
     }
-    assert!(matches!(&world.orders[0], DriverCommand::Launch { order, .. } if order.is_on_trial));
+    let trials = world.orders.iter().filter_map(|it| match it {
+        DriverCommand::Launch { order, .. } => Some(order.is_on_trial),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(trials), [true]);
 }
 
 #[test]

@@ -149,7 +149,8 @@ fn new_leader_still_knows_the_old_probe_and_names_the_remedy() {
         assert_eq!(finish(&mut world, &update, &[404]), S::RolledBack);
         let record = world.record(&update);
         let expected = "the new version has lost the page /: the probe gets status 404, but got 200 before. If that is \
-                        intended, give the port a `check` with a path that works, as in Expose(..., check='/health')";
+                        intended, give the port a `check` with a path that works, as in Expose(..., check='/health'). \
+                        If the old version has lost the page too, run 'aurora restart' first";
         assert_eq!(record.events()[1].message.as_deref(), Some(expected));
     }
 }

@@ -12,9 +12,7 @@ use aurora_thrift::api;
 
 pub(super) fn cause(now: Timestamp, tables: &Tables, record: &JobRecord) -> Option<JobCause> {
     let (job, current) = (record.key(), &record.current().job.task);
-    if tables.hosts().nth(1).is_none() {
-        return None;
-    }
+    tables.hosts().nth(1)?;
     let last = || tables.task(&tables.job(job)?.ended().next_back()?.1);
     let latest = tables.active_tasks_of_job(job).next().or_else(last);
     let config = &latest
