@@ -56,16 +56,6 @@ pub(crate) const SIGNAL_INTERVAL: Duration = Duration::from_millis(100);
 /// A process that survives SIGKILL for this long is considered stuck in the kernel, and the task terminates without it.
 pub(crate) const KILL: Duration = Duration::from_secs(30);
 
-// Restarts without a leader
-
-/// Bounds of the delay before a restart, which doubles. They equal the scheduler's defaults.
-pub(crate) const RESTART_DELAY_MIN: Duration = Duration::from_secs(1);
-pub(crate) const RESTART_DELAY_MAX: Duration = Duration::from_secs(300);
-/// A task that has run for this long starts over with the shortest delay.
-pub(crate) const FLAPPING_THRESHOLD: Duration = Duration::from_secs(300);
-/// After this long, an exit with status 0 ends a batch of work, and is no crash.
-pub(crate) const CLEAN_RUN_MIN: Duration = Duration::from_secs(10);
-
 // Output and logs
 
 /// Time that a filter such as `tee` gets to drain the output of an exited process before it is killed.

@@ -3,7 +3,7 @@
 use arcstr::ArcStr;
 use aurora_base::backoff::Backoff;
 use aurora_model::tier::Tiers;
-use aurora_model::{ExecutorSetup, MilliCpus, Resources};
+use aurora_model::{ExecutorSetup, MilliCpus, Resources, restart};
 use aurora_policy::flapping::Flapping;
 use aurora_policy::placement::OfferOrder;
 use aurora_policy::sla::SlaRules;
@@ -149,8 +149,8 @@ impl Default for EngineOptions {
             cron_zone: "GMT".into(),
             cron_catch_up: mins(15),
             flapping: Flapping {
-                backoff: Backoff::new(secs(1), mins(5)),
-                threshold: mins(5),
+                backoff: restart::BACKOFF,
+                threshold: restart::FLAPPING_THRESHOLD,
             },
             transient_timeout: mins(5),
             kill_retry: Backoff::new(secs(15), mins(5)),

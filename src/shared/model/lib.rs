@@ -30,6 +30,7 @@ mod quota;
 mod read_policy;
 mod request_outcomes;
 mod resources;
+pub mod restart;
 mod runtime;
 pub mod settings;
 pub mod software;

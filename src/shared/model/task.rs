@@ -7,6 +7,7 @@ use super::host::AgentId;
 use super::job::JobKey;
 use super::notify::{NotifyFormat, NotifyUrl};
 use super::resources::{NamedPorts, Resources};
+use super::restart::CLEAN_RUN_MIN;
 use super::runtime::RuntimeConfig;
 use super::status::ScheduleStatus;
 use arcstr::ArcStr;
@@ -285,12 +286,10 @@ impl ScheduledTask {
     ///
     /// COMPAT: for a job of Apache Aurora, every exit of a service is a failure.
     pub fn is_clean_service_exit(&self) -> bool {
-        // Ten seconds, minus a tolerance for the different delays of the start and exit reports.
-        const RUN_TIME_MIN: Duration = Duration::from_millis(9_500);
         self.status == ScheduleStatus::Finished
             && self.config.is_service
             && self.config.runtime.is_short_form()
-            && self.run_time().is_some_and(|it| it >= RUN_TIME_MIN)
+            && self.run_time().is_some_and(|it| it >= CLEAN_RUN_MIN)
     }
 
     /// Whether the task has exited with status 0, and was meant to.

@@ -7,20 +7,16 @@ use super::exit::Exit;
 use super::plan::{Phase, Plan, RunOutcome};
 use super::ports::PortChecks;
 use crate::timeouts;
-use aurora_base::backoff::Backoff;
 use aurora_base::clock::Instant;
-use aurora_model::TaskState;
 use aurora_model::failure_text::TIMED_OUT;
 use aurora_model::job_data::PlanError;
+use aurora_model::{TaskState, restart};
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Top-level processes get the time budget divided by this to stop their own children. After that, all processes are
 /// signaled.
 const LEADER_BUDGET_DIVISOR: u32 = 2;
-
-const RESTART_BACKOFF: Backoff =
-    Backoff::new(timeouts::RESTART_DELAY_MIN, timeouts::RESTART_DELAY_MAX);
 
 /// Reason for killing a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -577,11 +573,11 @@ impl Supervisor {
         let ran = self
             .running_since
             .map_or(Duration::ZERO, |it| now.since(it));
-        let is_clean = state == TaskState::Finished && ran >= timeouts::CLEAN_RUN_MIN;
-        if is_clean || ran >= timeouts::FLAPPING_THRESHOLD {
+        let is_clean = state == TaskState::Finished && ran >= restart::CLEAN_RUN_MIN;
+        if is_clean || ran >= restart::FLAPPING_THRESHOLD {
             self.restart_delay = Duration::ZERO;
         }
-        self.restart_delay = RESTART_BACKOFF.double(self.restart_delay);
+        self.restart_delay = restart::BACKOFF.double(self.restart_delay);
         let process = &self.definition().processes[self.plan.main_process()];
         // A lost task is the fault of its host.
         let crashed = (!is_clean && state != TaskState::Lost).then(|| process.name.clone());
