@@ -12,9 +12,11 @@ use crate::task::{
     changed_at, config_of, ended_ids, has_exited, id_of, is_active, newest, runtime_of,
 };
 use crate::transport::scheduler::{Retry, expect_ok};
+use aurora_policy::lifecycle::ends_in_presumed_loss;
 use aurora_thrift::api::{
     Deployment, JobConfiguration, ResponseCode, ScheduleStatus, ScheduledTask,
 };
+use aurora_thrift::convert::schedule_status;
 use aurora_thrift::service::{CreateJob, KillTasks, Request};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -172,10 +174,10 @@ fn await_finished(
 
 /// Whether a task is on an unreachable host, or waits to replace one that is.
 fn is_cut_off(task: &ScheduledTask, tasks: &[ScheduledTask]) -> bool {
-    use ScheduleStatus::{Lost, Partitioned, Pending};
+    use ScheduleStatus::{Partitioned, Pending};
     let was_given_up = |it: &ScheduledTask| {
-        let mut history = it.task_events.iter().rev().map(|it| it.status);
-        (history.next(), history.next()) == (Some(Some(Lost)), Some(Some(Partitioned)))
+        let states = it.task_events.iter().filter_map(|it| it.status);
+        ends_in_presumed_loss(states.map(schedule_status))
     };
     let ancestor = tasks
         .iter()
@@ -242,4 +244,33 @@ fn cancel(
         state.push(format!("Still running: {}.", name_instances(&running)));
     }
     Ok(state.join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use aurora_model::ScheduleStatus::{Assigned, Killing, Lost, Partitioned, Pending, Running};
+    use aurora_model::TaskEvent;
+    use aurora_testkit::tasks::task;
+    use aurora_thrift::convert::scheduled_task_to_wire;
+
+    #[test]
+    fn replacement_is_kept_if_the_scheduler_can_take_the_result_of_its_ancestor() {
+        for (states, expected) in [
+            (&[Running, Partitioned, Lost][..], true),
+            (&[Assigned, Lost], true),
+            (&[Running, Lost], false),
+            (&[Running, Killing, Partitioned, Lost], false),
+        ] {
+            let mut lost = (*task(0, Lost, 0, |_| {})).clone();
+            let events = states
+                .iter()
+                .map(|it| TaskEvent::new(Default::default(), *it));
+            lost.events = events.collect();
+            let mut next = scheduled_task_to_wire(&task(0, Pending, 0, |_| {}));
+            next.ancestor_id = Some(lost.id.to_string());
+            let found = is_cut_off(&next, &[scheduled_task_to_wire(&lost)]);
+            assert_eq!(found, expected, "{states:?}");
+        }
+    }
 }

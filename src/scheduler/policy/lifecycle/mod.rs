@@ -80,8 +80,13 @@ impl TransitionContext {
 ///
 /// The scheduler may reinstate such a task, which is the only way out of a terminal state.
 pub fn is_presumed_lost(task: &ScheduledTask) -> bool {
+    ends_in_presumed_loss(task.events.iter().map(|event| event.status))
+}
+
+/// Like [`is_presumed_lost`], for the states of a task in their order.
+pub fn ends_in_presumed_loss(states: impl DoubleEndedIterator<Item = ScheduleStatus>) -> bool {
     use ScheduleStatus::{Assigned, Lost, Partitioned};
-    let mut history = task.events.iter().rev().map(|event| event.status);
+    let mut history = states.rev();
     history.next() == Some(Lost)
         && matches!(history.next(), Some(Assigned | Partitioned))
         && !history.any(ScheduleStatus::is_stopping)
