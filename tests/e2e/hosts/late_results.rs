@@ -25,6 +25,7 @@ fn migration_that_a_deploy_gave_up_on_is_not_repeated() {
         out.display()
     );
     let deploy = format!("deploy --yes {}", write_jobs(&world, &source));
+    let retry = format!("{deploy} --timeout=2s");
     let has = |status| {
         tasks_with_retries(&world)
             .iter()
@@ -36,9 +37,11 @@ fn migration_that_a_deploy_gave_up_on_is_not_repeated() {
         wait("the run", || has(ScheduleStatus::Running));
         kill(agent, Signal::SIGSTOP).unwrap();
         std::fs::write(out.join("go"), "").unwrap();
-        let output = failed.join();
+        let outputs = [failed.join(), scope.spawn(|| run(&world, &retry, 4)).join()];
         kill(agent, Signal::SIGCONT).unwrap();
-        assert_has(&output.unwrap(), &["May still run"]);
+        for output in outputs {
+            assert_has(&output.unwrap(), &["May still run"]);
+        }
     });
     wait("the result", || has(ScheduleStatus::Finished));
     run(&world, &deploy, 0);

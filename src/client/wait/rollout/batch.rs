@@ -19,7 +19,8 @@ use aurora_thrift::api::{
 use aurora_thrift::convert::schedule_status;
 use aurora_thrift::service::{CreateJob, KillTasks, Request};
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 use std::time::Duration;
 
 /// Minimum number of attempts to wait for per instance. The scheduler retries lost tasks indefinitely, and failed ones
@@ -68,7 +69,7 @@ pub(crate) fn run(
 /// # Errors
 ///
 /// Fails if an instance fails, cannot be scheduled, does not start within `timeout`, or serves a port for longer than
-/// that. Instances that are not running are then killed, so that none starts later.
+/// that. Instances that are not running are then killed, unless they wait for an unreachable host.
 pub(crate) fn attach(
     session: &mut Session<'_, '_>,
     key: &ClusterJob,
@@ -77,8 +78,13 @@ pub(crate) fn attach(
     timeout: Duration,
 ) -> Outcome<()> {
     let mut earlier = ended_ids(seen);
-    for task in newest(seen).values() {
-        earlier.remove(id_of(task));
+    // The attempts that a task replaces are part of its run, and the scheduler may still take the result of a lost one.
+    let by_id = BTreeMap::from_iter(seen.iter().map(|it| (id_of(it), it)));
+    let ancestor = |task: &&ScheduledTask| by_id.get(task.ancestor_id.as_deref()?).copied();
+    for task in newest(seen).into_values() {
+        for attempt in successors(Some(task), ancestor) {
+            earlier.remove(id_of(attempt));
+        }
     }
     let watch = Watch::new(session, key, timeout);
     await_finished(session, key, watch, count, &earlier, timeout)
@@ -163,7 +169,10 @@ fn await_finished(
         let mut state = cancel(session, key, &reachable, culprit, &failure.cause)?;
         if !cut_off.is_empty() {
             let instances = name_instances(&cut_off.into_iter().filter_map(instance_of).collect());
-            let advice = "Deploy again once it is back or removed.";
+            let advice = format!(
+                "The run starts again if that host has lost it, or another has room. Deploy again to wait for it, or \
+                 cancel it with 'aurora job killall {key}'."
+            );
             state = format!("{state} May still run on an unreachable host: {instances}. {advice}")
                 .trim_start()
                 .to_owned();
