@@ -116,7 +116,9 @@ impl Engine {
             .ages
             .of(now, new.last_event_at().unwrap_or_default());
         let host = new.agent.as_ref().and_then(|it| self.leader.hosts.get(it));
-        if host.is_some_and(|it| it.connected) && !self.is_down(now, new) {
+        let is_linked =
+            host.is_some_and(|it| it.connected && !self.leader.unlinked.contains(&it.agent));
+        if is_linked && !self.is_down(now, new) {
             if self.is_handover_due(now, old, age, settings) {
                 return Some(Progress::Ready);
             }

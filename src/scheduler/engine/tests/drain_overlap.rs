@@ -4,7 +4,7 @@ use super::maintenance::{drain, mode};
 use super::process_failures::{DATA, fail_in};
 use super::readiness::exposed;
 use super::temporary::{cluster, hosts, join};
-use super::updates::{settings, start};
+use super::updates::{settings, start, version};
 use super::world::{World, config, key, kill};
 use crate::command::Command;
 use aurora_model::{
@@ -173,9 +173,27 @@ fn replacement_does_not_take_over_while_its_process_keeps_failing() {
         .unwrap();
     for streak in 1..6 {
         fail_in(&mut world, &new, "main", streak);
+        world.started(&start(
+            version(&format!("other{streak}"), 1),
+            1,
+            settings(1),
+        ));
         wait(&mut world, WATCH / 2);
         assert_eq!(hosts(&world, "j"), ["a"]);
     }
+    wait(&mut world, WATCH);
+    assert_eq!(hosts(&world, "j"), ["b"]);
+}
+
+#[test]
+fn replacement_does_not_take_over_on_a_host_that_has_just_disconnected() {
+    let mut world = draining(1);
+    world.run_all();
+    let event = DriverEvent::AgentDisconnected(AgentId::new("b"));
+    world.engine.handle_driver(world.now, event);
+    wait(&mut world, WATCH);
+    assert_eq!(hosts(&world, "j"), ["a"]);
+    join(&mut world, "b");
     wait(&mut world, WATCH);
     assert_eq!(hosts(&world, "j"), ["b"]);
 }

@@ -164,6 +164,9 @@ impl ActiveUpdates {
                 continue;
             };
             let Some(record) = tables.updates().active_of(task.job()) else {
+                // A drain's replacement is still being watched.
+                self.restarting
+                    .extend(task.is_secondary.then_some((id, restarting)));
                 continue;
             };
             // A rollback stops all down instances at once. Only those that failed the update keep counting as down,
