@@ -267,7 +267,7 @@ pub(crate) fn newly_ignored(
 pub(crate) fn newly_ignored_by_git(
     session: &mut Session<'_, '_>,
     job: &LoadedJob,
-    deployed: &[String],
+    deployed: &aurora_model::RuntimeConfig,
 ) -> Outcome<Option<String>> {
     let stated = &job.source.omitted.gitignore_except;
     let uploads = job.job["files"].as_array().into_iter().flatten();
@@ -275,21 +275,22 @@ pub(crate) fn newly_ignored_by_git(
     let is_stated = Vec::from_iter(uploads.map(|path| stated.iter().any(|it| it == path)));
     // The inputs of a build follow the uploads, and take the field from them.
     let inputs = std::iter::repeat(!is_stated.is_empty() && !is_stated.contains(&false));
-    let trees = job
-        .archives
-        .iter()
-        .map(|it| &it.tree)
-        .zip(is_stated.into_iter().chain(inputs));
-    let trees = Vec::from_iter(
-        trees.filter(|(it, is_stated)| !is_stated && it.uses_gitignore && it.source.is_dir()),
-    );
-    if trees.is_empty() {
+    let archives = job.archives.iter().zip(is_stated.into_iter().chain(inputs));
+    let archives = Vec::from_iter(archives.filter_map(|(it, is_stated)| {
+        (!is_stated && it.tree.uses_gitignore && it.tree.source.is_dir()).then_some(it)
+    }));
+    // An upload that the file no longer names was removed by its user.
+    let earlier = deployed
+        .bundles()
+        .filter(|bundle| archives.iter().any(|it| it.path == bundle.path));
+    let digests = Vec::from_iter(earlier.map(|it| it.digest.clone()));
+    if digests.is_empty() {
         return Ok(None);
     }
-    let [_, _, (_, removed)] = changes(session, job, deployed)?;
+    let [_, _, (_, removed)] = changes(session, job, &digests)?;
     let removed = Vec::from_iter(removed.iter().map(PathBuf::from));
     let mut found = BTreeMap::new();
-    for (tree, _) in trees {
+    for tree in archives.iter().map(|it| &it.tree) {
         for target in tree
             .successors_of(&removed)
             .map_err(CommandError::failure)?

@@ -3,7 +3,7 @@
 use super::ignore::{self, IgnoreFile};
 use super::selection::{Inclusion, Selection, is_in_gitignore, is_real_path_in_gitignore};
 use super::{bytecode, checkout};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::{self, Metadata};
 use std::io;
@@ -123,14 +123,18 @@ impl Tree {
         // A job that names an ignored directory explicitly gets its contents, unless the directory contains the job
         // file.
         if self.uses_gitignore && source.is_dir() && !base.starts_with(&source) {
-            let is_ignored = if checkout::is_in_checkout(&source) {
-                checkout::ignores_directory(&source)
-            } else {
-                is_in_gitignore(&self.base, &source)
-            };
-            self.uses_gitignore = !is_ignored && self.has_files()?;
+            self.uses_gitignore = !self.is_ignored_directory(&source) && self.has_files()?;
         }
         Ok(self)
+    }
+
+    /// Whether Git's rules match a directory, whose path has no symlinks.
+    fn is_ignored_directory(&self, real: &Path) -> bool {
+        if checkout::is_in_checkout(real) {
+            checkout::ignores_directory(real)
+        } else {
+            is_in_gitignore(&self.base, real)
+        }
     }
 
     /// Whether the tree has files other than placeholders such as `.gitkeep`, which are all that `dist/*` would leave.
@@ -261,20 +265,25 @@ impl Tree {
         // A bundler gives its output new names, so an ignored file that is gone stands for its whole directory.
         let exists = |target: &&Path| self.source_of(target).symlink_metadata().is_ok();
         let real = self.source.canonicalize().unwrap_or_default();
-        let mut rebuilt = BTreeSet::new();
+        let mut gone: BTreeMap<&Path, Vec<PathBuf>> = BTreeMap::new();
         for target in removed {
             if let Ok(below) = target.strip_prefix(&self.target)
                 && let Some(directory) = target.ancestors().find(exists).filter(|it| it != target)
-                && !rebuilt.contains(directory)
-                && is_real_path_in_gitignore(&self.base, &real.join(below))
             {
-                rebuilt.insert(directory);
+                gone.entry(directory).or_default().push(real.join(below));
             }
         }
+        gone.retain(|directory, files| {
+            let below = directory.strip_prefix(&self.target).unwrap_or(directory);
+            files
+                .iter()
+                .any(|it| is_real_path_in_gitignore(&self.base, it))
+                || *directory != self.target && self.is_ignored_directory(&real.join(below))
+        });
         let mut found = self.packed_without_git(Some(removed))?;
-        if !rebuilt.is_empty() {
+        if !gone.is_empty() {
             let all = self.packed_without_git(None)?.into_iter();
-            found.extend(all.filter(|it| it.ancestors().any(|it| rebuilt.contains(it))));
+            found.extend(all.filter(|it| it.ancestors().any(|it| gone.contains_key(it))));
         }
         Ok(found)
     }

@@ -46,12 +46,9 @@ pub(crate) fn check(
         );
     }
     // A clean working directory shows that Git's rules were applied, unless the file has asked for it.
-    let (deployed, is_clean) = (
-        digests(Some(current)),
-        old.has_clean_workdir && omitted.clean_workdir,
-    );
-    if !is_clean && deployed != digests(Some(&job.config)) {
-        let found = match files::newly_ignored_by_git(session, job, &deployed) {
+    let is_clean = old.has_clean_workdir && omitted.clean_workdir;
+    if !is_clean && digests(Some(current)) != digests(Some(&job.config)) {
+        let found = match files::newly_ignored_by_git(session, job, &old) {
             Ok(names) => names.map(|it| format!("It has files that Git ignores: {it}")),
             Err(error) => error
                 .message

@@ -253,27 +253,42 @@ jobs = [Job(name='a', role='{}', command='true', cron_schedule='0 3 29 2 *', cle
 
 #[test]
 fn ignored_output_that_was_rebuilt_under_new_names_must_be_chosen_too() {
-    let old = OldCluster::without_agent("stored-rebuilt", PREVIOUS, &[]);
-    write(&old.world, ".gitignore", "dist/");
-    let deploy = |world: &World, files: &str, build: &str| {
-        std::fs::remove_dir_all(world.path("app/dist")).unwrap_or_default();
-        write(world, &format!("dist/{build}/app.js"), "1");
-        let source = format!(
-            "edition = 2
+    for (name, rules) in [("rebuilt", ".gitignore"), ("excluded", ".git/info/exclude")] {
+        let old = OldCluster::without_agent(&format!("stored-{name}"), PREVIOUS, &[]);
+        write(&old.world, rules, "dist/");
+        if rules != ".gitignore" {
+            let mut git = Command::new("git");
+            let git = git.args(["init", "-q"]).arg(old.world.path("app"));
+            assert!(git.status().unwrap().success());
+        }
+        let deploy = |world: &World, files: &str, build: &str| {
+            std::fs::remove_dir_all(world.path("app/dist")).unwrap_or_default();
+            write(world, &format!("dist/{build}/app.js"), "1");
+            write(world, "dist/cache", "1");
+            let source = format!(
+                "edition = 2
 jobs = [Job(name='a', role='{}', command='true', cron_schedule='0 3 29 2 *', clean_workdir=False, files={files})]",
-            role()
+                role()
+            );
+            write(world, "app.aurora", &source);
+            format!("deploy --yes {}", world.path("app/app.aurora").display())
+        };
+        let first = deploy(&old.world, "'.'", "111");
+        std::fs::remove_file(old.world.path("app/dist/cache")).unwrap();
+        old.run(&first);
+        let world = old.upgrade();
+        assert_has(
+            &run(&world, &deploy(&world, "'.'", "222"), 4),
+            &["Git ignores: dist/222/app.js"],
         );
-        write(world, "app.aurora", &source);
-        format!("deploy --yes {}", world.path("app/app.aurora").display())
-    };
-    old.run(&deploy(&old.world, "'.'", "111"));
-    let world = old.upgrade();
-    assert_has(
-        &run(&world, &deploy(&world, "'.'", "222"), 4),
-        &["Git ignores: dist/222/app.js."],
-    );
-    for build in ["222", "333"] {
-        run(&world, &deploy(&world, "['.', 'dist']", build), 0);
+        for build in ["222", "333"] {
+            run(&world, &deploy(&world, "['.', 'dist']", build), 0);
+        }
+        // Once the job has moved, the ignored files beside one that it names do not concern it.
+        for build in ["444", "555"] {
+            let files = format!("['.', 'dist/{build}/app.js']");
+            run(&world, &deploy(&world, &files, build), 0);
+        }
     }
 }
 
