@@ -33,6 +33,8 @@ struct GroupSearch<'a> {
     limits: Option<Limits>,
     spread: Spread<'a>,
     builds: Builds,
+    /// Without any, the job's history is not read again for each task.
+    has_failed_hosts: bool,
     scan: Scan,
     /// Time of the last full scan.
     scanned: Instant,
@@ -52,11 +54,12 @@ impl<'a> GroupSearch<'a> {
         now: Now,
         id: u64,
         group: &Group,
-        config: &'a TaskConfig,
+        config: &'a Arc<TaskConfig>,
         limits: Option<Limits>,
         options: &EngineOptions,
         tables: &Tables,
     ) -> Self {
+        let failed = FailedHosts::of(tables, config, &|at| now.wall.since(at));
         let mut search = Self {
             group: id,
             demand: Demand::new(config, options.executor_overhead),
@@ -64,6 +67,7 @@ impl<'a> GroupSearch<'a> {
             limits,
             spread: Spread::new(&config.job, group.tasks.len()),
             builds: Builds::of(tables, config),
+            has_failed_hosts: !failed.hosts.is_empty(),
             scan: Scan {
                 seen: group.seen,
                 rejected: group.rejected,
@@ -124,7 +128,10 @@ impl<'a> GroupSearch<'a> {
         let (builds, spread) = (&self.builds, &self.spread);
         let instances = |host: &AgentHost| spread.instances(room.tables, &host.agent);
         let age = |at| room.now.wall.since(at);
-        let failed = FailedHosts::of(room.tables, &task.config, &age);
+        let failed = self
+            .has_failed_hosts
+            .then(|| FailedHosts::of(room.tables, &task.config, &age));
+        let failed = failed.unwrap_or_default();
         // Among hosts with as many instances, one without a failure comes first.
         let load =
             |host: &AgentHost| 2 * instances(host) + usize::from(failed.contains(&host.agent));
@@ -144,9 +151,14 @@ impl<'a> GroupSearch<'a> {
                 hosts.find(&query, nearest, scan)
             };
         // Uses a copy of the scan state, or the full search would treat the hosts skipped here as rejected.
-        let scan = self.scan.clone();
+        let Scan { seen, rejected, .. } = self.scan;
         let search_some = |is_skipped: &dyn Fn(&AgentId) -> bool| {
-            search(is_skipped, &mut NearestFit::default(), &mut scan.clone())
+            let mut scan = Scan {
+                seen,
+                rejected,
+                ..Scan::default()
+            };
+            search(is_skipped, &mut NearestFit::default(), &mut scan)
         };
         let mut found = None;
         // A task starts sooner on a host that has its build. After a drain, it prefers a host that passed the probe.
