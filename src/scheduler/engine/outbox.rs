@@ -11,6 +11,9 @@ use aurora_storage::Tables;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+/// COMPAT: below this level, a host may return to an agent that never answers an executor that is down.
+const LEADERLESS_RESTART_LEVEL: u32 = 10;
+
 /// The effects that the caller has not polled yet.
 #[derive(Debug, Default)]
 pub(super) struct EffectQueue(VecDeque<Queued>);
@@ -207,8 +210,7 @@ fn order(task: &ScheduledTask, tables: &Tables, context: &StepContext) -> Launch
         data_claims: data::claims(tables, task),
         seed_task: data::seed::seed_task(tables, task).map(|it| it.id.clone()),
         round: data::rounds::round_start_time(tables, task.job()),
-        // COMPAT: below level 10, a host may return to an agent that never answers an executor that is down.
-        restarts_without_leader: context.level >= 10
+        restarts_without_leader: context.level >= LEADERLESS_RESTART_LEVEL
             && config.is_service
             && config.runtime.is_short_form()
             && config.runtime.temporary.is_none(),
