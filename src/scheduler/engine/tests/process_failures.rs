@@ -38,6 +38,10 @@ pub(super) fn fail_in(world: &mut World, task: &ScheduledTask, process: &str, st
         ran_secs: None,
         task_crashes: 0,
     };
+    report(world, task, failure);
+}
+
+fn report(world: &mut World, task: &ScheduledTask, failure: ProcessFailure) {
     let (agent, failures) = (
         task.agent.clone().unwrap(),
         vec![(task.id.clone(), failure)],
@@ -188,4 +192,28 @@ fn failed_process_is_stored() {
         (event.status, event.failed_process.as_deref()),
         (T::Failed, Some("main"))
     );
+}
+
+#[test]
+fn crashes_without_a_leader_count_only_against_the_update_that_started_the_task() {
+    for is_older in [false, true] {
+        let mut world = with_job(1);
+        let mut key = update(&mut world, 1, guarded(1));
+        if is_older {
+            world.conclude(&key);
+            key = update(&mut world, 2, guarded(1));
+        }
+        let (task, at) = (world.member(0), world.now.wall);
+        let failure = ProcessFailure {
+            process: "main".to_owned(),
+            streak: 1,
+            at,
+            exit: None,
+            restarted_at: Some(at),
+            ran_secs: None,
+            task_crashes: 3,
+        };
+        report(&mut world, &task, failure);
+        assert_eq!(world.conclude(&key).0 == S::RolledForward, is_older);
+    }
 }

@@ -90,3 +90,14 @@ fn task_terminates_if_it_never_ran_or_was_killed_or_has_a_stuck_process() {
         assert!(world.is_over && world.downs.is_empty());
     }
 }
+
+#[test]
+fn loss_is_no_crash() {
+    let mut world = World::new(service(vec![process("main")]));
+    world
+        .supervisor
+        .mark_lost(world.now, "The host ran out of memory.".to_owned());
+    world.exit(0, Exit::Signal(9));
+    while world.tick() {}
+    assert_eq!(world.downs, [None]);
+}
