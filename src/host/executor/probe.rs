@@ -349,6 +349,7 @@ mod tests {
         Response {
             status,
             location: None,
+            cookies: Vec::new(),
             body: body.into(),
         }
     }

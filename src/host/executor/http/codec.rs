@@ -30,6 +30,8 @@ pub(crate) fn encode_request(
 pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) location: Option<String>,
+    /// The names and values of the cookies that it sets.
+    pub(crate) cookies: Vec<(String, String)>,
     pub(crate) body: Vec<u8>,
 }
 
@@ -108,10 +110,18 @@ impl Decoder {
         self.response = Some(Response {
             status,
             location,
+            cookies: head.headers.iter().filter_map(cookie).collect(),
             body,
         });
         Ok(length)
     }
+}
+
+fn cookie(header: &httparse::Header<'_>) -> Option<(String, String)> {
+    let text = String::from_utf8_lossy(header.value);
+    let (name, value) = text.split(';').next()?.split_once('=')?;
+    let is_cookie = header.name.eq_ignore_ascii_case("set-cookie");
+    is_cookie.then(|| (name.trim().to_owned(), value.trim().to_owned()))
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ pub(crate) use redirect::RedirectError;
 use aurora_base::clock::Instant;
 use aurora_model::mask::Mask;
 use redirect::HttpTarget;
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::BorrowedFd;
@@ -61,6 +62,8 @@ pub(super) enum Method {
 struct Request {
     method: Method,
     target: HttpTarget,
+    /// What the earlier redirects have set. Without them, a site that starts a session would seem to loop.
+    cookies: BTreeMap<String, String>,
     uses_proxy_protocol: bool,
     /// Addresses to try if the connection is refused.
     fallbacks: &'static [IpAddr],
@@ -99,12 +102,20 @@ impl Call {
         let path = format!("{slash}{path}");
         let domain = domain.map(str::to_owned);
         let target = HttpTarget { port, path, domain };
-        Self::start(method, target, uses_proxy_protocol, deadline, 0)
+        Self::start(
+            method,
+            target,
+            BTreeMap::new(),
+            uses_proxy_protocol,
+            deadline,
+            0,
+        )
     }
 
     fn start(
         method: Method,
         target: HttpTarget,
+        cookies: BTreeMap<String, String>,
         uses_proxy_protocol: bool,
         deadline: Instant,
         redirects: u32,
@@ -115,6 +126,7 @@ impl Call {
         let mut request = Request {
             method,
             target,
+            cookies,
             uses_proxy_protocol,
             fallbacks: LOOPBACK,
         };
@@ -179,9 +191,12 @@ impl Call {
             // Another port need not expect the header.
             let has_header =
                 self.request.uses_proxy_protocol && target.port == self.request.target.port;
+            let mut cookies = self.request.cookies.clone();
+            cookies.extend(response.cookies.iter().cloned());
             let next = Self::start(
                 method,
                 target,
+                cookies,
                 has_header,
                 self.deadline(),
                 self.redirects + 1,
@@ -244,13 +259,20 @@ impl Request {
         mut first_error: Option<io::Error>,
     ) -> Result<Exchange, HttpError> {
         let (method, target) = (self.method, &self.target);
-        let (host, headers) = match &target.domain {
+        let (host, mut headers) = match &target.domain {
             Some(domain) => (
                 domain.clone(),
                 format!("{HEADERS}{EDGE_HEADERS}X-Forwarded-Host: {domain}\r\n"),
             ),
             None => (format!("localhost:{}", target.port), HEADERS.to_owned()),
         };
+        if !self.cookies.is_empty() {
+            let pairs = self
+                .cookies
+                .iter()
+                .map(|(name, value)| format!("{name}={value}"));
+            headers += &format!("Cookie: {}\r\n", Vec::from_iter(pairs).join("; "));
+        }
         let body = (method == Method::Post).then_some("");
         while let Some(address) = self.fallbacks.split_off_first() {
             let request = match method {

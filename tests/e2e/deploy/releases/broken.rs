@@ -136,6 +136,12 @@ fn probes_look_like_visitors() {
             ("circle", |site| {
                 loses_its_page(site, "circle", "in a circle")
             }),
+            ("session", |site| {
+                let fields = format!("{DOMAIN}, update_config=UpdateConfig(watch_secs=1)");
+                for version in ["one", "session"] {
+                    site.deploy(version, &fields, 0);
+                }
+            }),
             ("away", |site| {
                 loses_its_page(site, "away", "to an internal address")
             }),

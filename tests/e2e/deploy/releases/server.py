@@ -98,6 +98,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             location = "http://localhost:3000/"
         if behavior == "port" and self.path == "/":
             status, location = 302, f"http://{self.headers['Host'].split(':')[0]}:{self.server.server_port}/app"
+        if behavior == "session" and self.headers["Cookie"] != "seen=1":
+            return self.begin(302, Location=self.path, Set_Cookie="seen=1; Path=/; HttpOnly", Content_Length="0")
         self.close_connection |= behavior == "truncated"
         missing = behavior == "truncated" and self.path != "/"
         self.begin(status, Location=location, Content_Length=str(len(version) + missing))
