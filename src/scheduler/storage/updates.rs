@@ -173,9 +173,7 @@ impl UpdateRecord {
 
     /// Whether the requests of the new version are being compared with those of an old one.
     pub fn watches_traffic(&self) -> bool {
-        let settings = &self.update.settings;
-        settings.switch
-            && !settings.ignores_traffic
+        self.update.settings.watches_traffic()
             && self.status == UpdateStatus::RollingForward
             && !self.update.initial.is_empty()
     }

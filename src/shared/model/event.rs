@@ -70,6 +70,8 @@ pub enum Cause {
     CronRun,
     /// The host is being drained.
     Drain,
+    /// The task failed its probe or its requests, unlike the one that it was to replace in a drain.
+    FailedRequests,
     /// An operator forced the state.
     Forced,
     /// A user killed the task.
@@ -105,6 +107,7 @@ impl Cause {
             Self::CronCollision => "CRON_COLLISION",
             Self::CronRun => "CRON_RUN",
             Self::Drain => "DRAIN",
+            Self::FailedRequests => "FAILED_REQUESTS",
             Self::Forced => "FORCED",
             Self::Kill => "KILL",
             Self::MissingUser => "MISSING_USER",
@@ -152,7 +155,7 @@ tagged_enum! {
     Cause {
         0 AddInstances, 1 AgentLost, 2 AgentReconnected, 3 AgentReport, 4 CreateJob, 5 CronCollision,
         6 CronRun, 7 Drain, 8 Forced, 9 Kill, 10 Preemption, 11 Reschedule, 12 Restart, 13 Timeout,
-        14 Update, 15 MissingUser since 3, 16 PortConflict since 4,
+        14 Update, 15 MissingUser since 3, 16 PortConflict since 4, 17 FailedRequests since 10,
     }
     Exit { 0 Status(status), 1 Signal(signal) }
 }

@@ -351,6 +351,16 @@ impl Default for UpdateSettings {
 }
 
 impl UpdateSettings {
+    /// Whether a new task gets the traffic during its watch, and is judged by it.
+    pub fn watches_traffic(&self) -> bool {
+        self.switch && !self.ignores_traffic
+    }
+
+    /// Whether a new task fails if its probe has lost the page that the old one had.
+    pub fn judges_probe(&self) -> bool {
+        self.is_guarded() && !self.ignores_traffic
+    }
+
     /// The progress deadline of a guarded update that specifies none.
     const DEFAULT_DEADLINE_SECS: u32 = 300;
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster_backup;
 pub(crate) mod commands;
+mod drains;
 pub(crate) mod host_config;
 pub(crate) mod host_faults;
 pub(crate) mod host_keys;

@@ -170,7 +170,7 @@ impl DrainGuard {
         if let Some(Progress::Waiting(hold)) = self.overlapping.get(&task.id) {
             return Some(hold.clone());
         }
-        if let Some(hold) = drain_overlap::hold(step, task) {
+        if let Some(hold) = drain_overlap::hold(step, task, since) {
             return Some(hold);
         }
         if let Err(messages) = secrets::reader(&step.tables, &step.context.options).values(config) {
@@ -217,9 +217,13 @@ impl DrainGuard {
         hold.or_else(|| targets.iter().any(is_contended).then_some(DrainHold::Turn))
     }
 
-    /// Whether the task's replacement has proved itself beside it.
-    pub(super) fn is_replaced(&self, task: &ScheduledTask) -> bool {
-        matches!(self.overlapping.get(&task.id), Some(Progress::Ready))
+    /// Returns whether the task's replacement has proved itself beside it. Kills one that has failed.
+    pub(super) fn end_watch(&self, step: &mut Step<'_>, task: &ScheduledTask) -> bool {
+        let progress = self.overlapping.get(&task.id);
+        if let Some(Progress::Rejected(description)) = progress {
+            drain_overlap::reject(step, task, description);
+        }
+        matches!(progress, Some(Progress::Ready))
     }
 
     /// Whether the task's replacement is to start before the task stops.

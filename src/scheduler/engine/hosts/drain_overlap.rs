@@ -3,17 +3,24 @@
 //! Outside an update, a secondary task that is not being killed is such a replacement. It exists only while its
 //! instance's task runs on a draining host: it takes over if that task ends, and is canceled if anything else stops
 //! that task, ends the drain or updates the job.
+//!
+//! The other host may lack something, so the replacement is judged like a new version. With `switch`, it gets the
+//! traffic during its watch, and the old task is its fallback. If it is rejected, the old task stays until the drain is
+//! requested again.
 
 use super::drain_guard::DrainHold;
 use crate::step::{Reason, Step};
-use crate::updates::overlap;
+use crate::updates::{overlap, summary};
 use crate::{Engine, timeouts};
-use aurora_base::clock::Now;
+use aurora_base::clock::{Now, Timestamp};
 use aurora_base::format;
 use aurora_model::{Cause, InstanceId, JobKey, ScheduleStatus, ScheduledTask, UpdateSettings};
-use aurora_policy::update::{InjectedBug, exclusive_resource, is_same_config};
+use aurora_policy::update::{
+    InjectedBug, Verdict, exclusive_resource, has_lost_page, is_same_config,
+};
 use aurora_storage::Tables;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A leader of an earlier release would leave a replacement running for good.
 const FEATURE_LEVEL: u32 = 10;
@@ -24,6 +31,8 @@ pub(super) enum Progress {
     Waiting(DrainHold),
     /// The replacement takes over.
     Ready,
+    /// The replacement serves worse than the old task, as described.
+    Rejected(String),
 }
 
 /// Returns the settings with which the task's version was deployed, if they replace it side by side.
@@ -46,8 +55,9 @@ pub(super) fn applies_to(step: &Step<'_>, task: &ScheduledTask) -> bool {
         && !InjectedBug::StopBeforeMove.is_on()
 }
 
-/// Returns why a task's move cannot begin: an update or another move is replacing tasks of its job.
-pub(super) fn hold(step: &Step<'_>, task: &ScheduledTask) -> Option<DrainHold> {
+/// Returns why a task's move cannot begin: an update or another move is replacing tasks of its job, or a replacement
+/// was rejected `since` the drain was requested.
+pub(super) fn hold(step: &Step<'_>, task: &ScheduledTask, since: Timestamp) -> Option<DrainHold> {
     if !applies_to(step, task) {
         return None;
     }
@@ -59,6 +69,19 @@ pub(super) fn hold(step: &Step<'_>, task: &ScheduledTask) -> Option<DrainHold> {
         } else {
             paused()
         });
+    }
+    let same = step
+        .tables
+        .tasks_of_job(task.job())
+        .filter(|it| it.config == task.config);
+    let mut events = same.flat_map(|it| &it.events);
+    if let Some(rejection) =
+        events.find(|it| it.cause == Some(Cause::FailedRequests) && it.at >= since)
+    {
+        let reason = rejection.message.as_deref().unwrap_or_default();
+        return Some(DrainHold::Blocked(format!(
+            "{reason}. Fix that host, and drain again"
+        )));
     }
     let mut others = step.tables.secondary_tasks(task.job());
     others
@@ -74,6 +97,24 @@ pub(crate) fn replacement<'t>(
 ) -> Option<&'t Arc<ScheduledTask>> {
     overlap::replacement(tables, job, instance)
         .filter(|_| tables.updates().active_of(job).is_none())
+}
+
+/// Returns the replacement of a task's instance, if it is judged by its requests.
+pub(crate) fn watched_replacement<'t>(
+    tables: &'t Tables,
+    task: &ScheduledTask,
+) -> Option<&'t Arc<ScheduledTask>> {
+    let new = replacement(tables, task.job(), task.instance)?;
+    settings(tables, new)?.watches_traffic().then_some(new)
+}
+
+/// Kills the replacement of `old`, which returns the traffic to it.
+pub(super) fn reject(step: &mut Step<'_>, old: &ScheduledTask, description: &str) {
+    if let Some(new) = replacement(&step.tables, old.job(), old.instance).cloned() {
+        let host = new.host.as_deref().unwrap_or_default();
+        let reason = Reason::new(Cause::FailedRequests, format!("on {host}, {description}"));
+        step.transition(&new.id, ScheduleStatus::Killing, reason);
+    }
 }
 
 /// Lets the replacement of `old`, if it has one, represent the instance. Returns whether it did.
@@ -119,10 +160,7 @@ impl Engine {
         let is_linked =
             host.is_some_and(|it| it.connected && !self.leader.unlinked.contains(&it.agent));
         if is_linked && !self.is_down(now, new) {
-            if self.is_handover_due(now, old, age, settings) {
-                return Some(Progress::Ready);
-            }
-            return Some(Progress::Waiting(DrainHold::Replacement));
+            return Some(self.watch_move(now, old, new, age, settings));
         }
         // Stopping `old` would not help, because the room of a draining host is of no use.
         if new.status == ScheduleStatus::Pending && age >= timeouts::OVERLAP_PENDING_MAX {
@@ -147,5 +185,42 @@ impl Engine {
         };
         let reason = format!("{reason}; see 'aurora logs --history'");
         Some(Progress::Waiting(DrainHold::Blocked(reason)))
+    }
+
+    /// Judges a replacement that has been up for `age`.
+    fn watch_move(
+        &self,
+        now: Now,
+        old: &ScheduledTask,
+        new: &ScheduledTask,
+        age: Duration,
+        settings: &UpdateSettings,
+    ) -> Progress {
+        let evidence = self.compare_tasks(old, new);
+        if let (Some(before), Some(after)) = (evidence.old_probe, evidence.new_probe)
+            && settings.judges_probe()
+            && has_lost_page(before, after)
+        {
+            return Progress::Rejected(summary::describe_probe(
+                Some(before),
+                after,
+                &new.config.runtime,
+            ));
+        }
+        let verdict = match evidence.verdict(age) {
+            _ if !settings.watches_traffic() => Verdict::Passes,
+            // Counts are not stored, so the agents must repeat them to a new leader.
+            Verdict::Passes
+                if now.mono.since(self.leader.leading_since) < timeouts::FIRST_TRAFFIC_DELAY =>
+            {
+                Verdict::Undecided
+            }
+            verdict => verdict,
+        };
+        match verdict {
+            Verdict::Fails => Progress::Rejected(summary::describe_failed_watch(&evidence, "task")),
+            Verdict::Passes if self.is_handover_due(now, old, age, settings) => Progress::Ready,
+            Verdict::Passes | Verdict::Undecided => Progress::Waiting(DrainHold::Replacement),
+        }
     }
 }

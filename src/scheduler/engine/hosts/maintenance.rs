@@ -226,7 +226,7 @@ fn drain_host(step: &mut Step<'_>, host: &str, mut guard: Option<DrainGuard>) ->
             remaining.waiting.insert(job.clone());
             continue;
         }
-        if guard.as_ref().is_some_and(|it| it.is_replaced(&task)) {
+        if guard.as_ref().is_some_and(|it| it.end_watch(step, &task)) {
             evict(step, &task, None);
             remaining.waiting.insert(job.clone());
             continue;

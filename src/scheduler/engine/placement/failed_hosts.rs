@@ -3,7 +3,7 @@
 //! A host that lacks a program stays the emptiest, and would get every replacement. The task history is the only
 //! record, so a new leader knows the same, and a deploy or a restart starts afresh.
 
-use aurora_model::{AgentId, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_policy::age::Age;
 use aurora_policy::update::InjectedBug;
 use aurora_protocol::usage::{FAILURE_WINDOW, STABLE_RUN};
@@ -136,5 +136,10 @@ fn has_failed(task: &ScheduledTask) -> bool {
         task.status,
         ScheduleStatus::Failed | ScheduleStatus::Finished
     );
-    has_exited && !has_worked(task) && !task.events.iter().any(|it| it.status.is_stopping())
+    let was_rejected = task
+        .events
+        .iter()
+        .any(|it| it.cause == Some(Cause::FailedRequests));
+    was_rejected
+        || has_exited && !has_worked(task) && !task.events.iter().any(|it| it.status.is_stopping())
 }

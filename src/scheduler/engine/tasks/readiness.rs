@@ -41,8 +41,12 @@ pub(crate) enum ReadinessUpdate {
 impl Readiness {
     /// Whether the task is RUNNING, represents its instance, passes its checks, and has a reachable agent.
     pub fn is_ready(&self, task: &ScheduledTask) -> bool {
+        !task.is_secondary && self.can_serve(task)
+    }
+
+    /// Like [`Self::is_ready`], also for a secondary task.
+    pub(super) fn can_serve(&self, task: &ScheduledTask) -> bool {
         task.status == ScheduleStatus::Running
-            && !task.is_secondary
             && !self.is_unreachable(task)
             && !self.fails_check(task)
     }

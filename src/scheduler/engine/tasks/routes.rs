@@ -1,6 +1,7 @@
 //! Derives the route table from the committed tables and readiness.
 
 use super::readiness::Readiness;
+use crate::hosts::drain_overlap;
 use crate::timers::Timer;
 use crate::{Engine, timeouts};
 use aurora_base::clock::{Now, Timestamp};
@@ -226,15 +227,17 @@ fn task_routes(
     for task in tasks {
         let predecessor = misses_agents.then(|| lost.before(task));
         let candidate = predecessor.flatten().unwrap_or(task);
+        let is_moving = drain_overlap::watched_replacement(tables, task).is_some();
         for exposed in &task.config.runtime.expose {
             let route = route_of(&mut by_port, &task.config, exposed);
             if route.job == *task.job() {
+                route.is_watched |= is_moving;
                 // While a job changes to per-host, its old tasks still need the forwarders.
                 route.is_host_local &= is_host_local(&task.config, exposed);
                 match role(tables, task, &switched) {
                     Role::Fallback => add_fallback(route, task, exposed),
                     Role::Ordinary if yields_to_standby(tables, task, readiness, &switched) => {}
-                    Role::Ordinary | Role::Restored => {
+                    Role::Ordinary | Role::Preferred => {
                         add_backend(route, candidate, exposed, readiness, absent)
                     }
                 }
@@ -244,14 +247,14 @@ fn task_routes(
     by_port
 }
 
-/// How an update with `switch` changes the traffic of a running task.
+/// How an update or a drain with `switch` changes the traffic of a running task.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Ordinary,
     /// It gets a connection only if no other task accepts it. Forwarders do that without a leader.
     Fallback,
-    /// It is secondary, but the update is returning to its version.
-    Restored,
+    /// It is secondary, but the update is returning to its version, or a drain is watching it.
+    Preferred,
 }
 
 /// Returns the jobs whose new version has all of its instances. Asking that for each task would be quadratic.
@@ -261,16 +264,27 @@ fn switched_jobs(tables: &Tables) -> BTreeSet<&JobKey> {
 }
 
 fn role(tables: &Tables, task: &ScheduledTask, switched: &BTreeSet<&JobKey>) -> Role {
+    if task.status != ScheduleStatus::Running {
+        return Role::Ordinary;
+    }
+    if let Some(new) = drain_overlap::watched_replacement(tables, task)
+        && new.status == ScheduleStatus::Running
+    {
+        return if task.is_secondary {
+            Role::Preferred
+        } else {
+            Role::Fallback
+        };
+    }
     let record = tables.updates().active_of(task.job());
-    let record = record.filter(|it| it.update().settings.switch);
-    let Some(record) = record.filter(|_| task.status == ScheduleStatus::Running) else {
+    let Some(record) = record.filter(|it| it.update().settings.switch) else {
         return Role::Ordinary;
     };
     let (update, instance) = (record.update(), task.instance);
     let is_back = resumed(record.status()) == UpdateStatus::RollingBack;
     if record.is_standby(task) {
         return if is_back {
-            Role::Restored
+            Role::Preferred
         } else {
             Role::Fallback
         };
@@ -463,7 +477,7 @@ fn add_backend(
     };
     // List an unready running task as a fallback. Its host uses it if its failure is tolerated, or once it recovers,
     // even without a leader.
-    let is_unready = !is_fallback && !readiness.is_ready(task);
+    let is_unready = !is_fallback && !readiness.can_serve(task);
     if is_unready && (task.status != Running || task.is_secondary) {
         return;
     }

@@ -1,5 +1,6 @@
 //! A drain of a service that deploys side by side.
 
+use super::guarded_updates::guarded;
 use super::maintenance::{drain, mode};
 use super::process_failures::{DATA, fail_in};
 use super::readiness::exposed;
@@ -8,10 +9,12 @@ use super::updates::{settings, start, version};
 use super::world::{World, config, key, kill};
 use crate::command::Command;
 use aurora_model::{
-    AgentId, MaintenanceMode, ScheduleStatus as S, TaskConfig, TaskState, UpdateSettings,
+    AgentId, MaintenanceMode, ProbeResult, ScheduleStatus as S, ScheduledTask, TaskConfig,
+    TaskReport, TaskState, TaskTraffic, Traffic, UpdateSettings,
 };
 use aurora_protocol::driver::{DriverCommand, DriverEvent};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 const WATCH: Duration = Duration::from_secs(20);
@@ -196,4 +199,97 @@ fn replacement_does_not_take_over_on_a_host_that_has_just_disconnected() {
     join(&mut world, "b");
     wait(&mut world, WATCH);
     assert_eq!(hosts(&world, "j"), ["b"]);
+}
+
+/// Drains a site whose probe has got status 200, until the replacement has reported `status`.
+fn watched_site(status: u16) -> (World, [Arc<ScheduledTask>; 2]) {
+    let mut config = exposed(8000, 0);
+    config.runtime.expose[0].is_http = true;
+    config.job = key("j");
+    let mut world = cluster(&["a"]);
+    let settings = UpdateSettings {
+        overlap: true,
+        switch: true,
+        ..guarded(1)
+    };
+    let update = world.started(&start(config, 1, settings));
+    world.conclude(&update);
+    join(&mut world, "b");
+    world.submit(&drain(&["a"], 3_600));
+    world.run_all();
+    let tables = world.tables();
+    let old = tables.active_instance(&key("j"), 0).unwrap();
+    let tasks = [old, tables.secondary_tasks(&key("j")).next().unwrap()].map(Arc::clone);
+    for (task, status) in tasks.iter().zip([200, status]) {
+        let report = TaskReport {
+            probe_result: Some(ProbeResult {
+                status,
+                is_loop: false,
+            }),
+            ..TaskReport::new(task.id.clone(), 99, TaskState::Running, world.now.wall)
+        };
+        world.engine.record_probe_result(&report);
+    }
+    (world, tasks)
+}
+
+/// The hosts of the backends that are no fallbacks, and whether the requests are watched.
+fn routed(world: &mut World) -> (String, bool) {
+    let route = &world.engine.poll_routes().unwrap().routes[0];
+    let backends = route.backends.iter().filter(|it| !it.is_fallback);
+    (backends.map(|it| &*it.host).collect(), route.is_watched)
+}
+
+#[test]
+fn replacement_gets_the_traffic_and_is_rejected_if_it_serves_worse() {
+    for (status, errors, rejection) in [
+        (200, [0, 0], None),
+        (200, [50, 50], None),
+        (
+            200,
+            [0, 50],
+            Some("on b, the new task failed 50 of 100 requests"),
+        ),
+        (
+            404,
+            [0, 0],
+            Some("on b, the probe gets status 404, but got 200 before"),
+        ),
+    ] {
+        let (mut world, tasks) = watched_site(status);
+        assert_eq!(routed(&mut world), ("b".to_owned(), true));
+        let counts = tasks.iter().zip(errors).map(|(task, errors)| {
+            let traffic = Traffic {
+                responses: 100,
+                errors,
+                ..Traffic::default()
+            };
+            TaskTraffic {
+                task: task.id.clone(),
+                port: 8000,
+                traffic,
+                total: traffic,
+                examples: Vec::new(),
+                has_responded: true,
+            }
+        });
+        world
+            .engine
+            .record_traffic(world.now, AgentId::new("a"), counts.collect());
+        wait(&mut world, WATCH);
+        wait(&mut world, WATCH);
+        let Some(rejection) = rejection else {
+            assert_eq!(routed(&mut world), ("b".to_owned(), false));
+            assert_eq!(mode(&world, "a"), MaintenanceMode::Drained);
+            continue;
+        };
+        assert_eq!(routed(&mut world), ("a".to_owned(), false));
+        assert_eq!(replacements(&world), []);
+        assert!(failure(&world).contains(rejection), "{}", failure(&world));
+        join(&mut world, "c");
+        world.submit(&drain(&["a"], 3_600));
+        world.run_all();
+        wait(&mut world, WATCH);
+        assert_eq!(hosts(&world, "j"), ["c"]);
+    }
 }

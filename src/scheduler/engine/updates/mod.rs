@@ -14,7 +14,7 @@ mod probes;
 pub(crate) mod processes;
 mod prune;
 mod start;
-mod summary;
+pub(crate) mod summary;
 mod superseded;
 mod takeover;
 mod traffic;

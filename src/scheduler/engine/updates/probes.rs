@@ -118,9 +118,8 @@ impl UpdatedJob<'_> {
 
     fn lost_page(&self) -> Option<LostPage<'_>> {
         let update = self.record.update();
-        let is_judged = update.settings.is_guarded()
-            && !update.settings.ignores_traffic
-            && self.record.status() == UpdateStatus::RollingForward;
+        let is_judged =
+            update.settings.judges_probe() && self.record.status() == UpdateStatus::RollingForward;
         // A restart has no other version to return to.
         if !is_judged || self.is_revert() || self.record.is_restart() {
             return None;

@@ -6,13 +6,13 @@ use aurora_policy::requests::describe_failures;
 use aurora_policy::update::Evidence;
 
 /// Describes the request counts of a version that has failed its watch.
-pub(super) fn describe_failed_watch(evidence: &Evidence) -> String {
+pub(crate) fn describe_failed_watch(evidence: &Evidence, noun: &str) -> String {
     let new = evidence.new_tally();
     let old = evidence.old_tally();
     let kinds = describe_failures(&evidence.new_outcomes());
     let before = match old.requests {
-        0 => "the previous version had no recent request".to_owned(),
-        count => format!("the previous version failed {} of {count}", old.failures),
+        0 => format!("the previous {noun} had no recent request"),
+        count => format!("the previous {noun} failed {} of {count}", old.failures),
     };
     let kinds = if kinds.is_empty() {
         kinds
@@ -25,7 +25,7 @@ pub(super) fn describe_failed_watch(evidence: &Evidence) -> String {
     let repeated =
         (repeated > 0).then(|| format!("{repeated} requests of a client that had failed before"));
     let failed = Vec::from_iter(counted.into_iter().chain(repeated)).join(", and ");
-    format!("the new version failed {failed}; {before}")
+    format!("the new {noun} failed {failed}; {before}")
 }
 
 /// Describes the request counts of a version that is not rolled back.
@@ -53,7 +53,7 @@ fn judged_requests(evidence: &Evidence, is_revert: bool) -> String {
         } else {
             "That is too little evidence for a rollback"
         };
-        return format!("{}. {reason}", describe_failed_watch(evidence));
+        return format!("{}. {reason}", describe_failed_watch(evidence, "version"));
     }
     let waiting = match new.waiting() {
         0 => String::new(),
@@ -115,7 +115,11 @@ pub(super) fn describe_lost_page(
     )
 }
 
-fn describe_probe(old: Option<ProbeResult>, new: ProbeResult, runtime: &RuntimeConfig) -> String {
+pub(crate) fn describe_probe(
+    old: Option<ProbeResult>,
+    new: ProbeResult,
+    runtime: &RuntimeConfig,
+) -> String {
     let domain = runtime.domains.first();
     let (result, hint) = match new {
         ProbeResult { is_loop: true, .. } if domain.is_some() => (

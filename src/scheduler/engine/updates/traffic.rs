@@ -47,6 +47,31 @@ impl Engine {
         }
     }
 
+    /// Returns the requests and the probes of two tasks that run side by side.
+    pub(crate) fn compare_tasks(&self, old: &ScheduledTask, new: &ScheduledTask) -> Evidence {
+        let results = self.context.probe_results.get(old.job());
+        let probe = |task: &ScheduledTask| results?.get(&task.id).copied();
+        let mut evidence = Evidence {
+            old_probe: probe(old),
+            new_probe: probe(new),
+            probes_home_page: new
+                .config
+                .runtime
+                .site()
+                .is_some_and(|it| it.check.is_none()),
+            ..Evidence::default()
+        };
+        for count in self.leader.updates.traffic.values().flat_map(|it| &it.0) {
+            if count.task == old.id {
+                evidence.old += count.traffic;
+                evidence.has_old_responded |= count.has_responded;
+            } else if count.task == new.id {
+                evidence.new += count.traffic;
+            }
+        }
+        evidence
+    }
+
     /// Returns whether the view has gained failed requests since the last call. A client reads them as soon as it sees
     /// the rollback.
     pub fn take_has_new_failed_requests(&mut self) -> bool {
@@ -290,6 +315,6 @@ impl UpdatedJob<'_> {
     /// Returns the results behind [`Self::judge_probe`], or else the request counts behind [`Self::judge_traffic`].
     pub(super) fn describe_traffic(&self) -> String {
         self.describe_lost_page()
-            .unwrap_or_else(|| summary::describe_failed_watch(&self.reports().evidence))
+            .unwrap_or_else(|| summary::describe_failed_watch(&self.reports().evidence, "version"))
     }
 }
