@@ -198,10 +198,16 @@ fn failed_process_is_stored() {
 fn crashes_without_a_leader_count_only_against_the_update_that_started_the_task() {
     for is_older in [false, true] {
         let mut world = with_job(1);
-        let mut key = update(&mut world, 1, guarded(1));
+        let switch = || UpdateSettings {
+            overlap: true,
+            switch: true,
+            ..guarded(2)
+        };
+        let mut key = update(&mut world, 1, switch());
         if is_older {
-            world.conclude(&key);
-            key = update(&mut world, 2, guarded(1));
+            // It takes over the first update, with that one's task.
+            world.skip(1);
+            key = update(&mut world, 2, switch());
         }
         let (task, at) = (world.member(0), world.now.wall);
         let failure = ProcessFailure {
