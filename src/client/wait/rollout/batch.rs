@@ -78,11 +78,14 @@ pub(crate) fn attach(
     timeout: Duration,
 ) -> Outcome<()> {
     let mut earlier = ended_ids(seen);
-    // The attempts that a task replaces are part of its run, and the scheduler may still take the result of a lost one.
+    // The scheduler may still take the result of the lost attempts that a task replaces.
     let by_id = BTreeMap::from_iter(seen.iter().map(|it| (id_of(it), it)));
-    let ancestor = |task: &&ScheduledTask| by_id.get(task.ancestor_id.as_deref()?).copied();
+    let lost_ancestor = |task: &&ScheduledTask| {
+        let ancestor = by_id.get(task.ancestor_id.as_deref()?).copied();
+        ancestor.filter(|it| is_presumed_lost(it))
+    };
     for task in newest(seen).into_values() {
-        for attempt in successors(Some(task), ancestor) {
+        for attempt in successors(Some(task), lost_ancestor) {
             earlier.remove(id_of(attempt));
         }
     }
@@ -184,15 +187,16 @@ fn await_finished(
 /// Whether a task is on an unreachable host, or waits to replace one that is.
 fn is_cut_off(task: &ScheduledTask, tasks: &[ScheduledTask]) -> bool {
     use ScheduleStatus::{Partitioned, Pending};
-    let was_given_up = |it: &ScheduledTask| {
-        let states = it.task_events.iter().filter_map(|it| it.status);
-        ends_in_presumed_loss(states.map(schedule_status))
-    };
     let ancestor = tasks
         .iter()
         .find(|it| task.ancestor_id.as_deref() == Some(id_of(it)));
     task.status == Some(Partitioned)
-        || task.status == Some(Pending) && ancestor.is_some_and(was_given_up)
+        || task.status == Some(Pending) && ancestor.is_some_and(is_presumed_lost)
+}
+
+fn is_presumed_lost(task: &ScheduledTask) -> bool {
+    let states = task.task_events.iter().filter_map(|it| it.status);
+    ends_in_presumed_loss(states.map(schedule_status))
 }
 
 /// Whether a task was probably meant as a service. Any other, such as a migration, may run for as long as it needs.
