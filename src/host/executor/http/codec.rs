@@ -30,7 +30,7 @@ pub(crate) fn encode_request(
 pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) location: Option<String>,
-    /// The names and values of the cookies that it sets.
+    /// The names and values of the cookies that it sets. A deleted one is empty.
     pub(crate) cookies: Vec<(String, String)>,
     pub(crate) body: Vec<u8>,
 }
@@ -120,6 +120,12 @@ impl Decoder {
 fn cookie(header: &httparse::Header<'_>) -> Option<(String, String)> {
     let text = String::from_utf8_lossy(header.value);
     let (name, value) = text.split(';').next()?.split_once('=')?;
+    let is_expiry = |it: &str| it.trim().eq_ignore_ascii_case("max-age=0");
+    let value = if text.split(';').any(is_expiry) {
+        ""
+    } else {
+        value
+    };
     let is_cookie = header.name.eq_ignore_ascii_case("set-cookie");
     is_cookie.then(|| (name.trim().to_owned(), value.trim().to_owned()))
 }
@@ -127,6 +133,15 @@ fn cookie(header: &httparse::Header<'_>) -> Option<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn deleted_cookie_is_empty() {
+        let mut decoder = Decoder::default();
+        let head = b"HTTP/1.1 302 X\r\nSet-Cookie: a=b=c; Path=/\r\nX: y=z\r\nset-cookie: d=deleted; Max-Age=0\r\n\r\n";
+        decoder.push(head).unwrap();
+        let expected = [("a", "b=c"), ("d", "")].map(|(name, value)| (name.into(), value.into()));
+        assert_eq!(decoder.response.unwrap().cookies, expected);
+    }
 
     /// Status, body, and whether the response is complete.
     fn decode(bytes: &[u8]) -> Option<(u16, String, bool)> {

@@ -151,7 +151,7 @@ impl Call {
         response: &Response,
         hostname: &str,
     ) -> Option<Result<Self, RedirectError>> {
-        self.follow_with(response, |target, location| {
+        self.follow_with(response, &[], |target, location| {
             target.follow(location, hostname)
         })
     }
@@ -163,7 +163,7 @@ impl Call {
         response: &Response,
         domains: &[String],
     ) -> Option<Result<Self, RedirectError>> {
-        self.follow_with(response, |target, location| {
+        self.follow_with(response, &response.cookies, |target, location| {
             target.follow_in_site(location, domains)
         })
     }
@@ -175,6 +175,7 @@ impl Call {
     fn follow_with(
         &self,
         response: &Response,
+        new_cookies: &[(String, String)],
         resolve: impl FnOnce(&HttpTarget, &str) -> Result<HttpTarget, RedirectError>,
     ) -> Option<Result<Self, RedirectError>> {
         let method = match response.status {
@@ -192,7 +193,8 @@ impl Call {
             let has_header =
                 self.request.uses_proxy_protocol && target.port == self.request.target.port;
             let mut cookies = self.request.cookies.clone();
-            cookies.extend(response.cookies.iter().cloned());
+            cookies.extend(new_cookies.iter().cloned());
+            cookies.retain(|_, value| !value.is_empty());
             let next = Self::start(
                 method,
                 target,
