@@ -9,6 +9,7 @@
 //! requested again.
 
 use super::drain_guard::DrainHold;
+use crate::placement::failed_hosts::has_exited;
 use crate::step::{Reason, Step};
 use crate::updates::{overlap, summary};
 use crate::{Engine, timeouts};
@@ -24,6 +25,8 @@ use std::time::Duration;
 
 /// A leader of an earlier release would leave a replacement running for good.
 const FEATURE_LEVEL: u32 = 10;
+
+const CRASHED: &str = "the new task has crashed; see 'aurora logs --history'";
 
 /// The state of a move.
 #[derive(Clone, Debug)]
@@ -70,15 +73,10 @@ pub(super) fn hold(step: &Step<'_>, task: &ScheduledTask, since: Timestamp) -> O
             paused()
         });
     }
-    let same = step
-        .tables
-        .tasks_of_job(task.job())
-        .filter(|it| it.config == task.config);
-    let mut events = same.flat_map(|it| &it.events);
-    if let Some(rejection) =
-        events.find(|it| it.cause == Some(Cause::FailedRequests) && it.at >= since)
-    {
-        let reason = rejection.message.as_deref().unwrap_or_default();
+    let is_recent =
+        |it: &&Arc<ScheduledTask>| it.config == task.config && it.last_event_at() >= Some(since);
+    let mut recent = step.tables.tasks_of_job(task.job()).filter(is_recent);
+    if let Some(reason) = recent.find_map(|it| rejection(&step.tables, it, since)) {
         return Some(DrainHold::Blocked(format!(
             "{reason}. Fix that host, and drain again"
         )));
@@ -87,6 +85,26 @@ pub(super) fn hold(step: &Step<'_>, task: &ScheduledTask, since: Timestamp) -> O
     others
         .any(|it| it.instance != task.instance && overlap::is_kept(it))
         .then_some(DrainHold::Turn)
+}
+
+/// Describes how a replacement has failed its watch `since` then, if it has.
+fn rejection(tables: &Tables, task: &ScheduledTask, since: Timestamp) -> Option<String> {
+    let mut events = task.events.iter().filter(|it| it.at >= since);
+    let reason = match events.find(|it| it.cause == Some(Cause::FailedRequests)) {
+        Some(event) => event.message.as_deref()?,
+        None if has_crashed_in_watch(tables, task) => CRASHED,
+        None => return None,
+    };
+    Some(format!("on {}, {reason}", task.host.as_deref()?))
+}
+
+/// Another attempt would drop the requests of visitors again.
+fn has_crashed_in_watch(tables: &Tables, task: &ScheduledTask) -> bool {
+    task.is_secondary
+        && has_exited(task)
+        && task.run_time().is_some()
+        && !task.has_succeeded()
+        && settings(tables, task).is_some_and(UpdateSettings::watches_traffic)
 }
 
 /// Returns the task that a drain has started beside an instance's current one.
@@ -111,8 +129,7 @@ pub(crate) fn watched_replacement<'t>(
 /// Kills the replacement of `old`, which returns the traffic to it.
 pub(super) fn reject(step: &mut Step<'_>, old: &ScheduledTask, description: &str) {
     if let Some(new) = replacement(&step.tables, old.job(), old.instance).cloned() {
-        let host = new.host.as_deref().unwrap_or_default();
-        let reason = Reason::new(Cause::FailedRequests, format!("on {host}, {description}"));
+        let reason = Reason::new(Cause::FailedRequests, description);
         step.transition(&new.id, ScheduleStatus::Killing, reason);
     }
 }
@@ -156,23 +173,24 @@ impl Engine {
             .context
             .ages
             .of(now, new.last_event_at().unwrap_or_default());
+        let previous = new.ancestor.as_ref().and_then(|it| tables.task(it));
+        if previous.is_some_and(|it| has_crashed_in_watch(tables, it)) {
+            return Some(Progress::Rejected(CRASHED.to_owned()));
+        }
         let host = new.agent.as_ref().and_then(|it| self.leader.hosts.get(it));
         let is_linked =
             host.is_some_and(|it| it.connected && !self.leader.unlinked.contains(&it.agent));
-        if is_linked && !self.is_down(now, new) {
-            return Some(self.watch_move(now, old, new, age, settings));
+        let is_running = is_linked && new.status == ScheduleStatus::Running;
+        if is_running && let Some(progress) = self.watch_move(now, old, new, age, settings) {
+            return Some(progress);
         }
         // Stopping `old` would not help, because the room of a draining host is of no use.
         if new.status == ScheduleStatus::Pending && age >= timeouts::OVERLAP_PENDING_MAX {
             let reason = "its replacement has found no host".to_owned();
             return Some(Progress::Waiting(DrainHold::Blocked(reason)));
         }
-        let previous = new.ancestor.as_ref().and_then(|it| tables.task(it));
-        let has_failed = |it: &&Arc<ScheduledTask>| {
-            matches!(it.status, ScheduleStatus::Failed | ScheduleStatus::Finished)
-        };
         let deadline = settings.progress_deadline().filter(|it| age >= *it);
-        let reason = match (previous.filter(has_failed), deadline) {
+        let reason = match (previous.filter(|it| has_exited(it)), deadline) {
             (Some(failed), _) => format!(
                 "its replacement has failed on {}",
                 failed.host.as_deref().unwrap_or_default()
@@ -184,10 +202,14 @@ impl Engine {
             (None, None) => return Some(Progress::Waiting(DrainHold::Replacement)),
         };
         let reason = format!("{reason}; see 'aurora logs --history'");
+        // It may pass its check while a process keeps failing, and must not keep the traffic for good.
+        if is_running && deadline.is_some() && settings.watches_traffic() {
+            return Some(Progress::Rejected(reason));
+        }
         Some(Progress::Waiting(DrainHold::Blocked(reason)))
     }
 
-    /// Judges a replacement that has been up for `age`.
+    /// Judges a replacement that has been running for `age`. Returns `None` if it is down, but not rejected.
     fn watch_move(
         &self,
         now: Now,
@@ -195,32 +217,27 @@ impl Engine {
         new: &ScheduledTask,
         age: Duration,
         settings: &UpdateSettings,
-    ) -> Progress {
+    ) -> Option<Progress> {
         let evidence = self.compare_tasks(old, new);
         if let (Some(before), Some(after)) = (evidence.old_probe, evidence.new_probe)
             && settings.judges_probe()
             && has_lost_page(before, after)
         {
-            return Progress::Rejected(summary::describe_probe(
-                Some(before),
-                after,
-                &new.config.runtime,
-            ));
+            let description = summary::describe_probe(Some(before), after, &new.config.runtime);
+            return Some(Progress::Rejected(description));
         }
+        let expects_counts =
+            || self.expects_counts(now, &self.silent_hosts(now, old.job(), age), age);
         let verdict = match evidence.verdict(age) {
             _ if !settings.watches_traffic() => Verdict::Passes,
-            // Counts are not stored, so the agents must repeat them to a new leader.
-            Verdict::Passes
-                if now.mono.since(self.leader.leading_since) < timeouts::FIRST_TRAFFIC_DELAY =>
-            {
-                Verdict::Undecided
-            }
+            Verdict::Passes if expects_counts() => Verdict::Undecided,
             verdict => verdict,
         };
-        match verdict {
+        Some(match verdict {
             Verdict::Fails => Progress::Rejected(summary::describe_failed_watch(&evidence, "task")),
+            _ if self.is_down(now, new) => return None,
             Verdict::Passes if self.is_handover_due(now, old, age, settings) => Progress::Ready,
             Verdict::Passes | Verdict::Undecided => Progress::Waiting(DrainHold::Replacement),
-        }
+        })
     }
 }

@@ -87,7 +87,8 @@ impl<'a> FailedHosts<'a> {
                 && active
                     .iter()
                     .all(|it| it.last_event_at() > task.last_event_at());
-            let is_avoided = !config.is_service || count > 1 && !has_recovered;
+            let is_avoided =
+                !config.is_service || was_rejected(task) || count > 1 && !has_recovered;
             hosts.extend((count > 0).then_some(FailedHost {
                 task,
                 count,
@@ -128,18 +129,24 @@ fn is_running_service(task: &ScheduledTask) -> bool {
 
 /// A service that fails after a stable run has shown that its host can run it.
 fn has_worked(task: &ScheduledTask) -> bool {
-    task.has_succeeded() || task.config.is_service && task.run_time() >= Some(STABLE_RUN)
+    let was_stable = task.config.is_service && task.run_time() >= Some(STABLE_RUN);
+    task.has_succeeded() || was_stable && !was_rejected(task)
 }
 
 fn has_failed(task: &ScheduledTask) -> bool {
-    let has_exited = matches!(
+    was_rejected(task) || has_exited(task) && !has_worked(task)
+}
+
+/// Whether a drain has killed the task for its failures.
+fn was_rejected(task: &ScheduledTask) -> bool {
+    let mut events = task.events.iter();
+    events.any(|it| it.cause == Some(Cause::FailedRequests))
+}
+
+/// Whether the task has ended without being asked to.
+pub(crate) fn has_exited(task: &ScheduledTask) -> bool {
+    matches!(
         task.status,
         ScheduleStatus::Failed | ScheduleStatus::Finished
-    );
-    let was_rejected = task
-        .events
-        .iter()
-        .any(|it| it.cause == Some(Cause::FailedRequests));
-    was_rejected
-        || has_exited && !has_worked(task) && !task.events.iter().any(|it| it.status.is_stopping())
+    ) && !task.events.iter().any(|it| it.status.is_stopping())
 }

@@ -12,6 +12,7 @@ use aurora_model::{
     AgentId, MaintenanceMode, ProbeResult, ScheduleStatus as S, ScheduledTask, TaskConfig,
     TaskReport, TaskState, TaskTraffic, Traffic, UpdateSettings,
 };
+use aurora_policy::update::RECONNECT_GRACE;
 use aurora_protocol::driver::{DriverCommand, DriverEvent};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -206,6 +207,7 @@ fn watched_site(status: u16) -> (World, [Arc<ScheduledTask>; 2]) {
     let mut config = exposed(8000, 0);
     config.runtime.expose[0].is_http = true;
     config.job = key("j");
+    config.executor.as_mut().unwrap().data = Some(DATA.into());
     let mut world = cluster(&["a"]);
     let settings = UpdateSettings {
         overlap: true,
@@ -240,6 +242,65 @@ fn routed(world: &mut World) -> (String, bool) {
     (backends.map(|it| &*it.host).collect(), route.is_watched)
 }
 
+/// Reports 100 responses for each task, of which this many are errors.
+fn serve(world: &mut World, tasks: &[Arc<ScheduledTask>], errors: [u64; 2]) {
+    let counts = tasks.iter().zip(errors).map(|(task, errors)| {
+        let traffic = Traffic {
+            responses: 100,
+            errors,
+            ..Traffic::default()
+        };
+        TaskTraffic {
+            task: task.id.clone(),
+            port: 8000,
+            traffic,
+            total: traffic,
+            examples: Vec::new(),
+            has_responded: true,
+        }
+    });
+    world
+        .engine
+        .record_traffic(world.now, AgentId::new("a"), counts.collect());
+}
+
+#[test]
+fn replacement_whose_process_keeps_failing_loses_the_traffic() {
+    for (errors, rounds, reason) in [(50, 1, "failed 50 of 100"), (0, 12, "not ready after")] {
+        let (mut world, tasks) = watched_site(200);
+        for streak in 1..=rounds {
+            fail_in(&mut world, &tasks[1], "main", streak);
+            serve(&mut world, &tasks, [0, errors]);
+            wait(&mut world, WATCH / 2);
+        }
+        assert_eq!(routed(&mut world), ("a".to_owned(), false));
+        assert!(failure(&world).contains(reason), "{}", failure(&world));
+    }
+}
+
+#[test]
+fn replacement_that_crashes_under_traffic_is_not_tried_again() {
+    let (mut world, [_, new]) = watched_site(200);
+    world.report(&AgentId::new("b"), &new.id, TaskState::Failed);
+    for _ in 0..3 {
+        wait(&mut world, WATCH);
+        world.run_all();
+    }
+    assert_eq!(routed(&mut world), ("a".to_owned(), false));
+    assert!(failure(&world).contains("on b, the new task has crashed"));
+}
+
+#[test]
+fn handover_waits_for_a_host_that_has_stopped_reporting_requests() {
+    let (mut world, tasks) = watched_site(200);
+    wait(&mut world, WATCH / 2);
+    serve(&mut world, &tasks, [0, 0]);
+    wait(&mut world, WATCH / 2);
+    assert_eq!(hosts(&world, "j"), ["a"]);
+    wait(&mut world, RECONNECT_GRACE);
+    assert_eq!(hosts(&world, "j"), ["b"]);
+}
+
 #[test]
 fn replacement_gets_the_traffic_and_is_rejected_if_it_serves_worse() {
     for (status, errors, rejection) in [
@@ -258,26 +319,9 @@ fn replacement_gets_the_traffic_and_is_rejected_if_it_serves_worse() {
     ] {
         let (mut world, tasks) = watched_site(status);
         assert_eq!(routed(&mut world), ("b".to_owned(), true));
-        let counts = tasks.iter().zip(errors).map(|(task, errors)| {
-            let traffic = Traffic {
-                responses: 100,
-                errors,
-                ..Traffic::default()
-            };
-            TaskTraffic {
-                task: task.id.clone(),
-                port: 8000,
-                traffic,
-                total: traffic,
-                examples: Vec::new(),
-                has_responded: true,
-            }
-        });
-        world
-            .engine
-            .record_traffic(world.now, AgentId::new("a"), counts.collect());
+        serve(&mut world, &tasks, errors);
         wait(&mut world, WATCH);
-        wait(&mut world, WATCH);
+        wait(&mut world, RECONNECT_GRACE);
         let Some(rejection) = rejection else {
             assert_eq!(routed(&mut world), ("b".to_owned(), false));
             assert_eq!(mode(&world, "a"), MaintenanceMode::Drained);

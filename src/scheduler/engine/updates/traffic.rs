@@ -7,8 +7,8 @@ use super::summary;
 use super::view::UpdatedJob;
 use aurora_base::clock::Now;
 use aurora_model::{
-    AgentId, RequestExample, ScheduleStatus, ScheduledTask, TaskTraffic, Traffic, UpdateFailure,
-    UpdateFailureCause,
+    AgentId, JobKey, RequestExample, ScheduleStatus, ScheduledTask, TaskConfig, TaskTraffic,
+    Traffic, UpdateFailure, UpdateFailureCause,
 };
 use aurora_policy::update::{
     Evidence, InjectedBug, JobView, RECONNECT_GRACE, TurnOutcome, Verdict,
@@ -51,25 +51,98 @@ impl Engine {
     pub(crate) fn compare_tasks(&self, old: &ScheduledTask, new: &ScheduledTask) -> Evidence {
         let results = self.context.probe_results.get(old.job());
         let probe = |task: &ScheduledTask| results?.get(&task.id).copied();
-        let mut evidence = Evidence {
+        let reports = self.traffic_reports(
+            Some(&new.config),
+            |it| it.id == old.id,
+            |it| it.id == new.id,
+        );
+        Evidence {
             old_probe: probe(old),
             new_probe: probe(new),
-            probes_home_page: new
-                .config
-                .runtime
-                .site()
-                .is_some_and(|it| it.check.is_none()),
-            ..Evidence::default()
-        };
-        for count in self.leader.updates.traffic.values().flat_map(|it| &it.0) {
-            if count.task == old.id {
-                evidence.old += count.traffic;
-                evidence.has_old_responded |= count.has_responded;
-            } else if count.task == new.id {
-                evidence.new += count.traffic;
+            ..reports.evidence
+        }
+    }
+
+    /// Sums the requests to the old tasks and to the new ones, which have `config`. It leaves out the probes.
+    fn traffic_reports(
+        &self,
+        config: Option<&TaskConfig>,
+        is_old: impl Fn(&ScheduledTask) -> bool,
+        is_new: impl Fn(&ScheduledTask) -> bool,
+    ) -> TrafficReports<'_> {
+        let mut found = TrafficReports::default();
+        let site = config.and_then(|it| it.runtime.site());
+        found.evidence.probes_home_page = site.is_some_and(|port| port.check.is_none());
+        let reports = self.leader.updates.traffic.values();
+        for count in reports.flat_map(|(counts, _)| counts) {
+            let Some(task) = self.head.task(&count.task) else {
+                continue;
+            };
+            if is_old(task) {
+                found.evidence.old += count.traffic;
+                found.evidence.has_old_responded |= count.has_responded;
+            } else if is_new(task) {
+                found.evidence.new += count.traffic;
+                found.total += count.total;
+                found.examples.extend(&count.examples);
+                let outcomes = count.traffic.outcomes();
+                let suspicious = outcomes.total().saturating_sub(outcomes.succeeded);
+                if found.worst.is_none_or(|(most, _)| suspicious > most) {
+                    found.worst = Some((suspicious, task));
+                }
             }
         }
-        evidence
+        found
+    }
+
+    /// Returns the hosts that may have requests of the job's last `age` to report, and for how long each host has not
+    /// reported.
+    pub(crate) fn silent_hosts(
+        &self,
+        now: Now,
+        job: &JobKey,
+        age: Duration,
+    ) -> Vec<(AgentId, Duration)> {
+        let is_of_job = |count: &TaskTraffic| {
+            let task = self.head.task(&count.task);
+            task.is_some_and(|task| task.job() == job)
+        };
+        let mut silent = Vec::new();
+        for (agent, (counts, at)) in &self.leader.updates.traffic {
+            let silence = now.mono.since(*at);
+            // A host that stopped reporting earlier has no route to the new tasks.
+            if silence > age {
+                continue;
+            }
+            if silence >= timeouts::TRAFFIC_SILENCE_MIN && counts.iter().any(is_of_job) {
+                silent.push((agent.clone(), silence));
+            }
+        }
+        let term_age = now.mono.since(self.leader.leading_since);
+        if age > term_age {
+            // A new leader does not know which hosts had requests,
+            // so every host that has yet to connect counts as silent.
+            let unseen = self
+                .head
+                .hosts()
+                .filter(|host| self.leader.hosts.get(&host.agent).is_none());
+            silent.extend(unseen.map(|host| (host.agent.clone(), term_age)));
+        }
+        silent
+    }
+
+    /// Whether failed requests of the last `age` may still be reported, given the `silent` hosts.
+    pub(crate) fn expects_counts(
+        &self,
+        now: Now,
+        silent: &[(AgentId, Duration)],
+        age: Duration,
+    ) -> bool {
+        let term_age = now.mono.since(self.leader.leading_since);
+        // A host that has only just stopped reporting may reconnect. Counts are not stored, so the agents must repeat
+        // them after a failover.
+        silent.iter().any(|(_, silence)| *silence < RECONNECT_GRACE)
+            || term_age < age.min(timeouts::FIRST_TRAFFIC_DELAY)
     }
 
     /// Returns whether the view has gained failed requests since the last call. A client reads them as soon as it sees
@@ -98,36 +171,13 @@ pub(crate) fn is_working_old_task(record: &UpdateRecord, task: &ScheduledTask) -
 impl UpdatedJob<'_> {
     fn reports(&self) -> TrafficReports<'_> {
         let update = self.record.update();
-        let mut found = TrafficReports::default();
-        let is_old =
-            |task: &ScheduledTask| update.initial.iter().any(|it| it.config == task.config);
+        let mut found = self.engine.traffic_reports(
+            update.desired.as_ref().map(|it| &*it.config),
+            |task| update.initial.iter().any(|it| it.config == task.config),
+            |task| self.is_on_trial(task),
+        );
         found.evidence.old_probe = self.old_probe();
         found.evidence.new_probe = self.new_probe();
-        let desired = update.desired.as_ref();
-        let site = desired.and_then(|it| it.config.runtime.site());
-        found.evidence.probes_home_page = site.is_some_and(|port| port.check.is_none());
-        let reports = self.engine.leader.updates.traffic.values();
-        for count in reports.flat_map(|(counts, _)| counts) {
-            let Some(task) = self.engine.head.task(&count.task) else {
-                continue;
-            };
-            if *task.job() != update.key.job {
-                continue;
-            }
-            if is_old(task) {
-                found.evidence.old += count.traffic;
-                found.evidence.has_old_responded |= count.has_responded;
-            } else if self.is_on_trial(task) {
-                found.evidence.new += count.traffic;
-                found.total += count.total;
-                found.examples.extend(&count.examples);
-                let outcomes = count.traffic.outcomes();
-                let suspicious = outcomes.total().saturating_sub(outcomes.succeeded);
-                if found.worst.is_none_or(|(most, _)| suspicious > most) {
-                    found.worst = Some((suspicious, task));
-                }
-            }
-        }
         found
     }
 
@@ -173,45 +223,13 @@ impl UpdatedJob<'_> {
         }
     }
 
-    /// Returns the hosts that may have requests of this update to report, and for how long each host has not reported.
     fn silent_hosts(&self) -> &[(AgentId, Duration)] {
-        self.silent_hosts.get_or_init(|| self.find_silent_hosts())
-    }
-
-    fn find_silent_hosts(&self) -> Vec<(AgentId, Duration)> {
         if !self.record.watches_traffic() {
-            return Vec::new();
+            return &[];
         }
-        let is_of_job = |count: &TaskTraffic| {
-            let task = self.engine.head.task(&count.task);
-            task.is_some_and(|task| *task.job() == self.record.key().job)
-        };
-        let mut silent = Vec::new();
-        for (agent, (counts, at)) in &self.engine.leader.updates.traffic {
-            let silence = self.now().since(*at);
-            // A host that stopped reporting before the update began has no route to the new version.
-            if silence > self.age(self.record.created()) {
-                continue;
-            }
-            if silence >= timeouts::TRAFFIC_SILENCE_MIN && counts.iter().any(is_of_job) {
-                silent.push((agent.clone(), silence));
-            }
-        }
-        if self.has_new_leader() {
-            // A new leader does not know which hosts had requests,
-            // so every host that has yet to connect counts as silent.
-            let unseen = self
-                .engine
-                .head
-                .hosts()
-                .filter(|host| self.engine.leader.hosts.get(&host.agent).is_none());
-            silent.extend(unseen.map(|host| (host.agent.clone(), self.term_age())));
-        }
-        silent
-    }
-
-    fn has_new_leader(&self) -> bool {
-        self.age(self.record.created()) > self.term_age()
+        let (job, age) = (&self.record.key().job, self.age(self.record.created()));
+        self.silent_hosts
+            .get_or_init(|| self.engine.silent_hosts(self.now, job, age))
     }
 
     /// Whether the verdict must wait: it needs more requests, or failed requests may still be reported from a silent
@@ -227,13 +245,11 @@ impl UpdatedJob<'_> {
         if *self.has_open_verdict.get_or_init(is_open) {
             return true;
         }
-        // A host that has only just stopped reporting may reconnect and report failed requests.
-        let mut silent = self.silent_hosts().iter();
-        if silent.any(|(_, silence)| *silence < RECONNECT_GRACE) {
-            return true;
-        }
-        // Counts are not stored, so the agents must repeat them after a failover.
-        if self.has_new_leader() && self.term_age() < timeouts::FIRST_TRAFFIC_DELAY {
+        let age = self.age(self.record.created());
+        if self
+            .engine
+            .expects_counts(self.now, self.silent_hosts(), age)
+        {
             return true;
         }
         // Forwarders do not report during a pause, so they need time after a resume.
