@@ -47,8 +47,8 @@ fn blocked_drains(facts: &Facts<'_>) -> Vec<Finding> {
         let (job, host) = (task.job(), task.host.as_ref()?);
         let summary = format!("{job} blocks the drain of {host}: it could not start on another host");
         let remedy = format!(
-            "Remove the cause, and the drain continues. 'aurora host drain --force {host}' stops the job's tasks \
-             there anyway, as does the drain's deadline (7 days by default). 'aurora host activate {host}' cancels it."
+            "Remove the cause, and repeat 'aurora host drain {host}'. With --force, it stops the job's tasks there \
+             anyway, as does the drain's deadline (7 days by default). 'aurora host activate {host}' cancels it."
         );
         let finding = Finding::of_job(ProblemKind::DrainBlocked, job, &summary, remedy);
         Some(finding.with_detail(Some(reason)).after(timeouts::SYNC_GRACE))
