@@ -245,8 +245,8 @@ pub struct TaskTraffic {
 }
 
 impl TaskTraffic {
-    /// An agent repeats unchanged counts at this interval, so that a disconnected host can be distinguished from an
-    /// idle host.
+    /// During a watch, an agent repeats its counts at this interval, even if it has none. That tells a dead host from
+    /// an idle one, long before its connection times out.
     pub const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 }
 

@@ -138,7 +138,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
     /// Reports the contacts, the blocked ports and the counts of watched ones after the first route table, and whenever
     /// they change. Counts are repeated while there are any. Never returns.
     pub(super) async fn report_ports(&self) -> LinkError {
-        let (mut reported_ports, mut has_counts) = (None, false);
+        let (mut reported_ports, mut is_watched) = (None, false);
         let mut reported_contacts = None;
         loop {
             let change = self.routing.change();
@@ -158,12 +158,12 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
                 let message = Box::new(AgentMessage::Contacts(contacts));
                 self.outbox.send(message).await.unwrap_or_default();
             }
-            if has_routes && (has_counts || !counts.is_empty()) {
-                has_counts = !counts.is_empty();
-                let message = Box::new(AgentMessage::Traffic(counts));
+            if has_routes && (is_watched || counts.is_some()) {
+                is_watched = counts.is_some();
+                let message = Box::new(AgentMessage::Traffic(counts.unwrap_or_default()));
                 self.outbox.send(message).await.unwrap_or_default();
             }
-            if has_counts {
+            if is_watched {
                 let repeat = rt::timeout(TaskTraffic::REPEAT_INTERVAL, change);
                 repeat.await.unwrap_or_default();
             } else {

@@ -103,13 +103,12 @@ impl Routing {
         self.0.change.notify_all();
     }
 
-    /// Returns the counts of the watched ports.
-    pub(super) fn traffic(&self) -> Vec<TaskTraffic> {
+    /// Returns the counts of the watched ports, if any port is watched.
+    pub(super) fn traffic(&self) -> Option<Vec<TaskTraffic>> {
         let counts = self.0.counts.lock();
         let all = counts.latest.values();
-        all.filter(|it| counts.watched.contains(&it.port))
-            .cloned()
-            .collect()
+        let watched = all.filter(|it| counts.watched.contains(&it.port));
+        (!counts.watched.is_empty()).then(|| watched.cloned().collect())
     }
 
     pub(crate) fn add_requests(&self, count: PortTraffic) {

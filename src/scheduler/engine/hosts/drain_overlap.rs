@@ -78,7 +78,7 @@ pub(super) fn hold(step: &Step<'_>, task: &ScheduledTask, since: Timestamp) -> O
     let mut recent = step.tables.tasks_of_job(task.job()).filter(is_recent);
     if let Some(reason) = recent.find_map(|it| rejection(&step.tables, it, since)) {
         return Some(DrainHold::Blocked(format!(
-            "{reason}. Fix that host, and drain again"
+            "{reason}. Give the other hosts what the job needs, and drain again"
         )));
     }
     let mut others = step.tables.secondary_tasks(task.job());
@@ -226,8 +226,12 @@ impl Engine {
             let description = summary::describe_probe(Some(before), after, &new.config.runtime);
             return Some(Progress::Rejected(description));
         }
-        let expects_counts =
-            || self.expects_counts(now, &self.silent_hosts(now, old.job(), age), age);
+        let expects_counts = || {
+            let created = new.events.first().map(|it| it.at).unwrap_or_default();
+            let age = self.context.ages.of(now, created);
+            let silent = self.silent_hosts(now, old.job(), age, |it| it.id == new.id);
+            self.expects_counts(now, &silent, age)
+        };
         let verdict = match evidence.verdict(age) {
             _ if !settings.watches_traffic() => Verdict::Passes,
             Verdict::Passes if expects_counts() => Verdict::Undecided,

@@ -302,6 +302,21 @@ fn handover_waits_for_a_host_that_has_stopped_reporting_requests() {
 }
 
 #[test]
+fn replacement_does_not_take_over_on_a_host_that_has_died_unnoticed() {
+    let (mut world, _) = watched_site(200);
+    world
+        .engine
+        .record_traffic(world.now, AgentId::new("b"), Vec::new());
+    wait(&mut world, WATCH + Duration::from_secs(1));
+    assert_eq!(hosts(&world, "j"), ["a"]);
+    world
+        .engine
+        .record_traffic(world.now, AgentId::new("b"), Vec::new());
+    wait(&mut world, Duration::from_secs(1));
+    assert_eq!(hosts(&world, "j"), ["b"]);
+}
+
+#[test]
 fn replacement_gets_the_traffic_and_is_rejected_if_it_serves_worse() {
     for (status, errors, rejection) in [
         (200, [0, 0], None),

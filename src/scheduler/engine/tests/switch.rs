@@ -3,7 +3,7 @@
 use super::guarded_updates::guarded;
 use super::per_host::{control, join};
 use super::readiness::exposed;
-use super::updates::{change, start};
+use super::updates::{change, start, version};
 use super::world::{World, key};
 use crate::command::{JobAction, UpdateChange};
 use aurora_model::{
@@ -416,6 +416,31 @@ fn rollback_does_not_wait_for_the_host_of_a_standby() {
         (service.state(), &*service.routed()),
         (S::RolledBack, "111 ()")
     );
+}
+
+#[test]
+fn standbys_stay_while_the_host_of_an_idle_new_task_is_silent() {
+    let mut service = Service::switched(switch(3));
+    service.report_traffic(Vec::new());
+    service.world.skip(WATCH_SECS + 1);
+    assert_eq!(service.routed(), "222 (111)");
+    service.report_traffic(Vec::new());
+    service.world.skip(2);
+    assert_eq!(service.state(), S::RolledForward);
+}
+
+#[test]
+fn job_without_a_port_expects_no_reports() {
+    let mut service = Service::on(&["a"]);
+    for number in [1, 2] {
+        let config = version("worker", number);
+        service.update = service.world.started(&start(config, 1, switch(1)));
+        service.world.run_all();
+        // The last report for the watch of another job.
+        service.report_traffic(Vec::new());
+        service.world.skip(WATCH_SECS + 1);
+        assert_eq!(service.state(), S::RolledForward);
+    }
 }
 
 #[test]

@@ -35,7 +35,7 @@ pub(crate) struct ActiveUpdates {
     pub(super) rolling: BTreeMap<JobKey, Rolling>,
     /// The new tasks in which a process has failed.
     pub(super) restarting: BTreeMap<TaskId, Restarting>,
-    /// The latest counts of each host that has any, and the time of their report.
+    /// The latest counts of each host, and the time of their report.
     pub(crate) traffic: BTreeMap<AgentId, (Vec<TaskTraffic>, Instant)>,
     /// For each job, examples of the failed requests that last caused an update to fail.
     pub(crate) failed_requests: imbl::OrdMap<JobKey, (UpdateKey, Vec<RequestExample>)>,

@@ -40,11 +40,7 @@ impl Engine {
                 updates.mark(task.job().clone(), None);
             }
         }
-        if counts.is_empty() {
-            updates.traffic.remove(&agent);
-        } else {
-            updates.traffic.insert(agent, (counts, now.mono));
-        }
+        updates.traffic.insert(agent, (counts, now.mono));
     }
 
     /// Returns the requests and the probes of two tasks that run side by side.
@@ -95,17 +91,27 @@ impl Engine {
         found
     }
 
-    /// Returns the hosts that may have requests of the job's last `age` to report, and for how long each host has not
-    /// reported.
+    /// Returns the hosts that may have requests of the job's last `age` to report or may have died with a new task,
+    /// and for how long each host has not reported.
     pub(crate) fn silent_hosts(
         &self,
         now: Now,
         job: &JobKey,
         age: Duration,
+        is_new: impl Fn(&ScheduledTask) -> bool,
     ) -> Vec<(AgentId, Duration)> {
         let is_of_job = |count: &TaskTraffic| {
             let task = self.head.task(&count.task);
             task.is_some_and(|task| task.job() == job)
+        };
+        // Agents report only while a port is watched.
+        let has_new_task = |agent: &AgentId| {
+            let tasks = self
+                .head
+                .active_tasks_of_job(job)
+                .chain(self.head.secondary_tasks(job));
+            let mut own = tasks.filter(|it| it.agent.as_ref() == Some(agent));
+            own.any(|it| is_new(it) && !it.config.runtime.expose.is_empty())
         };
         let mut silent = Vec::new();
         for (agent, (counts, at)) in &self.leader.updates.traffic {
@@ -114,7 +120,9 @@ impl Engine {
             if silence > age {
                 continue;
             }
-            if silence >= timeouts::TRAFFIC_SILENCE_MIN && counts.iter().any(is_of_job) {
+            if silence >= timeouts::TRAFFIC_SILENCE_MIN
+                && (counts.iter().any(is_of_job) || has_new_task(agent))
+            {
                 silent.push((agent.clone(), silence));
             }
         }
@@ -228,8 +236,10 @@ impl UpdatedJob<'_> {
             return &[];
         }
         let (job, age) = (&self.record.key().job, self.age(self.record.created()));
-        self.silent_hosts
-            .get_or_init(|| self.engine.silent_hosts(self.now, job, age))
+        self.silent_hosts.get_or_init(|| {
+            self.engine
+                .silent_hosts(self.now, job, age, |it| self.is_on_trial(it))
+        })
     }
 
     /// Whether the verdict must wait: it needs more requests, or failed requests may still be reported from a silent
