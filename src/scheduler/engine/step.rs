@@ -422,7 +422,9 @@ impl<'a> Step<'a> {
         // Reload the task to include the event that was just saved.
         let ended = self.tables.task(&before.id).unwrap_or(before).clone();
         self.context.count_restart(&ended);
-        if drain_overlap::hand_over(self, &ended) {
+        if drain_overlap::hand_over(self, &ended)
+            || drain_overlap::has_crashed_in_watch(&self.tables, &ended)
+        {
             return;
         }
         let flapping = self.context.options.flapping;

@@ -136,7 +136,7 @@ impl<R: TaskRunner> OrderHandler<'_, R> {
     }
 
     /// Reports the contacts, the blocked ports and the counts of watched ones after the first route table, and whenever
-    /// they change. Counts are repeated while there are any. Never returns.
+    /// they change. Counts are repeated while a port is watched. Never returns.
     pub(super) async fn report_ports(&self) -> LinkError {
         let (mut reported_ports, mut is_watched) = (None, false);
         let mut reported_contacts = None;

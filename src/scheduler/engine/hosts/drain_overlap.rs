@@ -26,8 +26,6 @@ use std::time::Duration;
 /// A leader of an earlier release would leave a replacement running for good.
 const FEATURE_LEVEL: u32 = 10;
 
-const CRASHED: &str = "the new task has crashed; see 'aurora logs --history'";
-
 /// The state of a move.
 #[derive(Clone, Debug)]
 pub(super) enum Progress {
@@ -92,15 +90,18 @@ fn rejection(tables: &Tables, task: &ScheduledTask, since: Timestamp) -> Option<
     let mut events = task.events.iter().filter(|it| it.at >= since);
     let reason = match events.find(|it| it.cause == Some(Cause::FailedRequests)) {
         Some(event) => event.message.as_deref()?,
-        None if has_crashed_in_watch(tables, task) => CRASHED,
+        None if has_crashed_in_watch(tables, task) => {
+            "the new task has crashed; see 'aurora logs --history'"
+        }
         None => return None,
     };
     Some(format!("on {}, {reason}", task.host.as_deref()?))
 }
 
-/// Another attempt would drop the requests of visitors again.
-fn has_crashed_in_watch(tables: &Tables, task: &ScheduledTask) -> bool {
+/// Whether a replacement has crashed under traffic. It gets no successor, which would drop requests again.
+pub(crate) fn has_crashed_in_watch(tables: &Tables, task: &ScheduledTask) -> bool {
     task.is_secondary
+        && tables.updates().active_of(task.job()).is_none()
         && has_exited(task)
         && task.run_time().is_some()
         && !task.has_succeeded()
@@ -174,9 +175,6 @@ impl Engine {
             .ages
             .of(now, new.last_event_at().unwrap_or_default());
         let previous = new.ancestor.as_ref().and_then(|it| tables.task(it));
-        if previous.is_some_and(|it| has_crashed_in_watch(tables, it)) {
-            return Some(Progress::Rejected(CRASHED.to_owned()));
-        }
         let host = new.agent.as_ref().and_then(|it| self.leader.hosts.get(it));
         let is_linked =
             host.is_some_and(|it| it.connected && !self.leader.unlinked.contains(&it.agent));
@@ -203,7 +201,8 @@ impl Engine {
         };
         let reason = format!("{reason}; see 'aurora logs --history'");
         // It may pass its check while a process keeps failing, and must not keep the traffic for good.
-        if is_running && deadline.is_some() && settings.watches_traffic() {
+        let is_looping = deadline.is_some() && self.restarting_for(now, new) >= deadline;
+        if is_running && is_looping && settings.watches_traffic() {
             return Some(Progress::Rejected(reason));
         }
         Some(Progress::Waiting(DrainHold::Blocked(reason)))

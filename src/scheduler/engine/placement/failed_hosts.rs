@@ -87,8 +87,7 @@ impl<'a> FailedHosts<'a> {
                 && active
                     .iter()
                     .all(|it| it.last_event_at() > task.last_event_at());
-            let is_avoided =
-                !config.is_service || was_rejected(task) || count > 1 && !has_recovered;
+            let is_avoided = !config.is_service || count > 1 && !has_recovered;
             hosts.extend((count > 0).then_some(FailedHost {
                 task,
                 count,

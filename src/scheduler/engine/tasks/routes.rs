@@ -227,7 +227,8 @@ fn task_routes(
     for task in tasks {
         let predecessor = misses_agents.then(|| lost.before(task));
         let candidate = predecessor.flatten().unwrap_or(task);
-        let is_moving = drain_overlap::watched_replacement(tables, task).is_some();
+        let is_moving =
+            drain_overlap::watched_replacement(tables, task).is_some_and(|it| it.agent.is_some());
         for exposed in &task.config.runtime.expose {
             let route = route_of(&mut by_port, &task.config, exposed);
             if route.job == *task.job() {

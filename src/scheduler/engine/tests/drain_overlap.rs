@@ -281,6 +281,7 @@ fn replacement_whose_process_keeps_failing_loses_the_traffic() {
 #[test]
 fn replacement_that_crashes_under_traffic_is_not_tried_again() {
     let (mut world, [_, new]) = watched_site(200);
+    join(&mut world, "c");
     world.report(&AgentId::new("b"), &new.id, TaskState::Failed);
     for _ in 0..3 {
         wait(&mut world, WATCH);
@@ -288,6 +289,10 @@ fn replacement_that_crashes_under_traffic_is_not_tried_again() {
     }
     assert_eq!(routed(&mut world), ("a".to_owned(), false));
     assert!(failure(&world).contains("on b, the new task has crashed"));
+    world.submit(&drain(&["a"], 3_600));
+    world.run_all();
+    wait(&mut world, WATCH);
+    assert_eq!(hosts(&world, "j"), ["c"]);
 }
 
 #[test]

@@ -93,3 +93,21 @@ fn latest_table_precedes_later_orders() {
         assert_eq!(table_before_kill(&side, "new", &mut new).await, None);
     });
 }
+
+#[test]
+fn idle_agent_keeps_reporting_during_a_watch() {
+    rt::block_on(async {
+        let side = side(EmbeddedOptions::default()).await;
+        side.driver.lead(1);
+        let mut watched = RouteTable::clone(&table(1));
+        watched.routes[0].is_watched = true;
+        side.driver.set_routes(Arc::new(watched));
+        let _agent = agent(&Arc::default(), config(&[side.address], 1));
+        let reports = async {
+            for _ in 0..3 {
+                while !matches!(side.event().await, DriverEvent::Traffic { .. }) {}
+            }
+        };
+        soon("three reports", reports).await;
+    });
+}
