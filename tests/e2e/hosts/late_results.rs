@@ -37,7 +37,7 @@ fn migration_that_a_deploy_gave_up_on_is_not_repeated() {
         wait("the run", || has(ScheduleStatus::Running));
         kill(agent, Signal::SIGSTOP).unwrap();
         std::fs::write(out.join("go"), "").unwrap();
-        let outputs = [failed.join(), scope.spawn(|| run(&world, &retry, 4)).join()];
+        let outputs = [failed.join(), scope.spawn(|| run(&world, &retry, 9)).join()];
         kill(agent, Signal::SIGCONT).unwrap();
         for output in outputs {
             assert_has(&output.unwrap(), &["May still run"]);
