@@ -9,7 +9,7 @@
 //! requested again.
 
 use super::drain_guard::DrainHold;
-use crate::placement::failed_hosts::has_exited;
+use crate::placement::failed_hosts::{drain_rejection, has_exited};
 use crate::step::{Reason, Step};
 use crate::updates::{overlap, summary};
 use crate::{Engine, timeouts};
@@ -87,8 +87,7 @@ pub(super) fn hold(step: &Step<'_>, task: &ScheduledTask, since: Timestamp) -> O
 
 /// Describes how a replacement has failed its watch `since` then, if it has.
 fn rejection(tables: &Tables, task: &ScheduledTask, since: Timestamp) -> Option<String> {
-    let mut events = task.events.iter().filter(|it| it.at >= since);
-    let reason = match events.find(|it| it.cause == Some(Cause::FailedRequests)) {
+    let reason = match drain_rejection(task).filter(|it| it.at >= since) {
         Some(event) => event.message.as_deref()?,
         None if has_crashed_in_watch(tables, task) => {
             "the new task has crashed; see 'aurora logs --history'"

@@ -3,7 +3,7 @@
 //! A host that lacks a program stays the emptiest, and would get every replacement. The task history is the only
 //! record, so a new leader knows the same, and a deploy or a restart starts afresh.
 
-use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_model::{AgentId, Cause, ScheduleStatus, ScheduledTask, TaskConfig, TaskEvent};
 use aurora_policy::age::Age;
 use aurora_policy::update::InjectedBug;
 use aurora_protocol::usage::{FAILURE_WINDOW, STABLE_RUN};
@@ -129,17 +129,17 @@ fn is_running_service(task: &ScheduledTask) -> bool {
 /// A service that fails after a stable run has shown that its host can run it.
 fn has_worked(task: &ScheduledTask) -> bool {
     let was_stable = task.config.is_service && task.run_time() >= Some(STABLE_RUN);
-    task.has_succeeded() || was_stable && !was_rejected(task)
+    task.has_succeeded() || was_stable && drain_rejection(task).is_none()
 }
 
 fn has_failed(task: &ScheduledTask) -> bool {
-    was_rejected(task) || has_exited(task) && !has_worked(task)
+    drain_rejection(task).is_some() || has_exited(task) && !has_worked(task)
 }
 
-/// Whether a drain has killed the task for its failures.
-fn was_rejected(task: &ScheduledTask) -> bool {
+/// Returns the event with which a drain has killed the task for its failures.
+pub fn drain_rejection(task: &ScheduledTask) -> Option<&TaskEvent> {
     let mut events = task.events.iter();
-    events.any(|it| it.cause == Some(Cause::FailedRequests))
+    events.find(|it| it.cause == Some(Cause::FailedRequests))
 }
 
 /// Whether the task has ended without being asked to.

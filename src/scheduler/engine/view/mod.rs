@@ -12,7 +12,7 @@ mod single_host;
 pub use crate::data::seed::{can_seed, last_task_not_copied, seed_task};
 pub use crate::data::survey::{Copies, Survey};
 pub use crate::hosts::drain_guard::{DrainHold, DrainHolds};
-pub use crate::placement::failed_hosts::{FailedHost, FailedHosts};
+pub use crate::placement::failed_hosts::{FailedHost, FailedHosts, drain_rejection};
 pub use agents::AgentViews;
 pub use amounts::MaxResources;
 pub use fit::Remedy;

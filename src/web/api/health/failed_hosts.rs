@@ -4,8 +4,7 @@
 use super::cluster::list;
 use super::state::{CauseKind, JobCause};
 use aurora_base::clock::Timestamp;
-use aurora_engine::view::{FailedHost, FailedHosts};
-use aurora_model::Cause;
+use aurora_engine::view::{FailedHost, FailedHosts, drain_rejection};
 use aurora_policy::update::is_same_config;
 use aurora_protocol::usage::{FAILURE_WINDOW, LOOP_FAILURES};
 use aurora_storage::{JobKind, JobRecord, JobState, Tables};
@@ -49,16 +48,10 @@ pub(super) fn cause(now: Timestamp, tables: &Tables, record: &JobRecord) -> Opti
     );
     let cause = JobCause::new(CauseKind::FailsOnHost, &summary).with_task(failed);
     // The last event of a task that a drain has rejected only confirms the kill.
-    Some(
-        match failed
-            .events
-            .iter()
-            .find(|it| it.cause == Some(Cause::FailedRequests))
-        {
-            Some(rejection) => cause.with_detail(rejection.message.as_deref()),
-            None => cause,
-        },
-    )
+    Some(match drain_rejection(failed) {
+        Some(rejection) => cause.with_detail(rejection.message.as_deref()),
+        None => cause,
+    })
 }
 
 pub(crate) fn notes(now: Timestamp, tables: &Tables) -> Vec<api::Problem> {
