@@ -24,6 +24,7 @@ fn exposed(check: Option<&str>) -> ExposedPort {
         is_public: false,
         check: check.map(str::to_owned),
         uses_proxy_protocol: false,
+        users: Vec::new(),
         drain_secs: 120,
         target: None,
         is_http: false,

@@ -24,6 +24,7 @@ import operations
 import public_addresses
 import recovery
 import restore
+import roles
 import setup
 import shared_data
 import single
@@ -234,6 +235,8 @@ SCENARIOS = {
         network.traffic_continues_without_agents,
         network.the_same_holds_beside_docker,
         network.the_same_holds_with_ufw,
+        roles.ports_admit_only_their_role,
+        roles.the_same_holds_after_a_reboot_and_a_restart_of_the_agent,
         network.firewall_that_blocks_links_is_reported,
         network.open_port_is_reported_and_purge_removes_the_rules,
     ],

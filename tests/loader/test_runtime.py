@@ -34,8 +34,8 @@ class Syntax(LoaderTest):
 
     def test_fields_reach_the_request(self) -> None:
         job = self.one(self.EVERYTHING, process="stop_signal='sigint'")
-        defaults = {"isPublic": False, "usesProxyProtocol": False, "drainSecs": 10}
-        chosen = {"isPublic": True, "check": "/up", "usesProxyProtocol": True, "drainSecs": 0}
+        defaults = {"isPublic": False, "usesProxyProtocol": False, "drainSecs": 10, "users": []}
+        chosen = {"isPublic": True, "check": "/up", "usesProxyProtocol": True, "drainSecs": 0, "users": []}
         expected = {
             "env": {"A": "n-{{data[pg]}}", "N": "5"},
             "secrets": [{"variable": "KEY", "name": "n-db", "version": 0}],

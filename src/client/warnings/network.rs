@@ -117,17 +117,14 @@ pub(super) fn open_ports(job: &Job<'_>) -> Vec<String> {
     let mut messages = Vec::new();
     for exposed in &job.runtime.expose {
         let port = exposed.port;
-        if exposed.speaks_http() || software::is_web_port(exposed.target.unwrap_or(port)) {
+        let is_site =
+            exposed.speaks_http() || software::is_web_port(exposed.target.unwrap_or(port));
+        if !exposed.is_public || is_site {
             continue;
         }
-        let clients = if exposed.is_public {
-            "every local user and task, and every machine that reaches a host,"
-        } else {
-            "every local user and task"
-        };
         messages.push(format!(
-            "{clients} can connect to port {port}. Unless it is meant for all of them, the server must require a \
-             password, even from localhost"
+            "every local user and task, and every machine that reaches a host, can connect to port {port}. Unless it \
+             is meant for all of them, the server must require a password, even from localhost"
         ));
     }
     messages

@@ -258,7 +258,7 @@ pub const TABLE: &[Warning] = &[
     },
     Warning {
         name: "open-port",
-        text: "an exposed port is not known to speak HTTP, and every local user and task can connect",
+        text: "a public port is not known to speak HTTP",
         output: Output::PlanNote,
         repeat: Repeat::Once,
         check: Check::Many(network::open_ports),

@@ -166,13 +166,12 @@ fn ports_that_are_not_known_to_speak_http_are_noted() {
         (Value::Null, named("api", "http", json!(true)), false),
         (Value::Null, named("api", "check", json!("/up")), false),
         (Value::Null, named("http", "public", json!(true)), false),
-        (Value::Null, named("http", "http", json!(false)), true),
+        (Value::Null, named("http", "http", json!(false)), false),
         (Value::Null, named("mqtt", "public", json!(true)), true),
         (json!("nginx"), json!(80), false),
         (json!("caddy"), named("tls", "target", json!(443)), false),
-        (json!("redis"), json!(6379), true),
-        (json!("redis"), json!(6380), true),
-        (json!("redis"), named("http", "target", json!(6379)), true),
+        (json!("redis"), json!(6379), false),
+        (json!("redis"), named("http", "public", json!(true)), true),
     ] {
         let job = json!({"service": true, "image": image, "command": "a", "expose": expose});
         assert_eq!(warns("open-port", &job), is_noted, "{job}");

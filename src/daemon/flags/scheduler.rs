@@ -40,7 +40,7 @@ table! {
     backup_interval: Time = "1hrs", supported,
         "Interval between backups; 0 means -dlog_snapshot_interval";
     close_task_ports: Bool = "false", supported,
-        "Close the task ports behind exposed ports to all but the cluster's hosts; the packages enable it";
+        "Close the ports of tasks to other machines, and those without HTTP to other roles; the packages enable it";
     cluster_name: Text = "", supported,
         "Name of the cluster, as shown to clients and in the web UI; required";
     cron_catch_up_window: Time = "15mins", supported,

@@ -144,6 +144,7 @@ mod tests {
                 is_public,
                 check: None,
                 uses_proxy_protocol: false,
+                users: Vec::new(),
                 drain_secs: 0,
                 target,
                 is_http: false,

@@ -65,7 +65,7 @@ impl TaskSockets {
         if inodes.is_empty() {
             return;
         }
-        for ListeningSocket { address, inode } in listening_sockets() {
+        for ListeningSocket { address, inode, .. } in listening_sockets() {
             let ip = address.ip();
             if ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST {
                 self.reachable.push(address.port());

@@ -7,7 +7,7 @@
 
 use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
 use aurora_base::{tagged_enum, tagged_struct};
-use aurora_model::{PortTraffic, SecretValue, StopMode, TaskId, TaskTraffic};
+use aurora_model::{ExposedPort, JobKey, PortTraffic, SecretValue, StopMode, TaskId, TaskTraffic};
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketFlags, SocketType,
@@ -47,6 +47,8 @@ pub enum Message {
     LinkPort(u16),
     /// Carries the namespace of a task's private network, and for the active forwarder its listener.
     Network(TaskId),
+    /// The role of the task in the next [`Message::Network`].
+    Role(String),
     /// Requests or returns sockets in a private network. Used only between the forwarder and its helper.
     Sockets {
         /// The address family.
@@ -105,6 +107,37 @@ pub struct Route {
     pub backends: Vec<Backend>,
     /// Whether the agent gets the counts of its requests.
     pub is_watched: bool,
+    /// Set if not every role may connect. The forwarder checks private networks, and the firewall all other clients.
+    pub clients: Option<Clients>,
+}
+
+/// Who may connect to a restricted port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Clients {
+    /// The job that exposes the port, for messages.
+    pub job: String,
+    /// The job's role, and the port's further users.
+    pub users: Vec<String>,
+}
+
+impl Clients {
+    pub fn new(job: &JobKey, exposed: &ExposedPort) -> Self {
+        let users = [job.role().to_owned()].into_iter();
+        Self {
+            job: job.to_string(),
+            users: users.chain(exposed.users.iter().cloned()).collect(),
+        }
+    }
+
+    /// Returns the line for the agent's log when a user was kept from `port`.
+    pub fn rejection(&self, port: u16, user: &str) -> String {
+        format!(
+            "rejected a connection of {user} to port {port} of {}, which admits only {} and root; to admit it, add \
+             '{user}' to the users of that Expose, or set http=True if the port speaks HTTP",
+            self.job,
+            self.users.join(", ")
+        )
+    }
 }
 
 /// A task that accepts connections.
@@ -164,9 +197,11 @@ tagged_enum!(Message {
     0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit, 5 DetectsRemoteClients, 6 NoSource(backend),
     7 Keys(keys), 8 LinkPort(port), 9 Network(task), 10 Sockets { 0 is_ipv6 }, 11 Target(target), 12 Traffic(count),
     13 Guard, 14 Hosts(hosts), 15 Placeholders, 16 Requests(count), 17 Stop(stop), 18 Transfers(state),
+    19 Role(role),
 });
 tagged_struct! {
-    Route { 0 port, 1 is_http, 2 backends, 3 is_watched }
+    Route { 0 port, 1 is_http, 2 backends, 3 is_watched, 4 clients }
+    Clients { 0 job, 1 users }
     Backend { 0 address, 1 is_fallback, 2 uses_proxy_protocol, 3 task, 4 link_port, 5 is_private, 6 pair }
     Host { 0 key, 1 addresses }
     Stop { 0 task, 1 port, 2 drain_secs, 3 mode }

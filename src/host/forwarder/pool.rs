@@ -1,6 +1,6 @@
 //! Load balancing across the backends of one port.
 
-use crate::control::{Address, Backend, Route};
+use crate::control::{Address, Backend, Clients, Route};
 use crate::counts::Counts;
 use crate::timeouts;
 use aurora_base::clock::Instant;
@@ -13,6 +13,9 @@ pub(crate) struct Pool {
     pub(crate) is_http: bool,
     pub(crate) is_watched: bool,
     pub(crate) counts: Counts,
+    clients: Option<Clients>,
+    /// The roles whose rejection was reported, with the time until which it is not repeated.
+    rejected: BTreeMap<String, Instant>,
     backends: Vec<Backend>,
     /// The last failure or attempt of each failing backend.
     failing: BTreeMap<(Address, Option<TaskId>), Instant>,
@@ -26,6 +29,7 @@ impl Pool {
         let is_new = |it: &Backend| !it.is_fallback && self.find(&it.key()) != Some(it);
         let has_grown = route.backends.iter().any(is_new);
         (self.is_http, self.backends) = (route.is_http, route.backends);
+        self.clients = route.clients;
         let mut failing = std::mem::take(&mut self.failing);
         failing.retain(|key, _| self.find(key).is_some());
         self.failing = failing;
@@ -41,6 +45,25 @@ impl Pool {
             self.counts.retain(|task| tasks.contains(task));
         }
         has_grown
+    }
+
+    /// Checks the role of a task in a private network. The error is a warning, unless that was given lately.
+    pub(crate) fn admit(
+        &mut self,
+        port: u16,
+        role: &str,
+        now: Instant,
+    ) -> Result<(), Option<String>> {
+        let excludes = |it: &&Clients| role != "root" && it.users.iter().all(|user| user != role);
+        let Some(clients) = self.clients.as_ref().filter(excludes) else {
+            return Ok(());
+        };
+        let quiet_until = self.rejected.entry(role.to_owned()).or_default();
+        if now < *quiet_until {
+            return Err(None);
+        }
+        *quiet_until = now + timeouts::REJECTION_WARNING_INTERVAL;
+        Err(Some(clients.rejection(port, role)))
     }
 
     pub(crate) fn find(&self, key: &(Address, Option<TaskId>)) -> Option<&Backend> {

@@ -50,8 +50,8 @@ fn token(kind: u64, index: usize) -> u64 {
 struct Listener {
     socket: TcpListener,
     address: SocketAddr,
-    /// Whether it is in a private network, where it receives the connections to all exposed ports.
-    is_private: bool,
+    /// Set in the private network of a task of this role, where it receives the connections to all exposed ports.
+    role: Option<String>,
 }
 
 /// The agent's connection, with the configuration that it has not committed yet.
@@ -63,8 +63,10 @@ struct Agent {
 
 #[derive(Debug, Default)]
 struct Configuration {
-    /// Each with whether it is in a private network.
-    listeners: Vec<(OwnedFd, bool)>,
+    /// Each with its [`Listener::role`].
+    listeners: Vec<(OwnedFd, Option<String>)>,
+    /// See [`Message::Role`].
+    role: String,
     placeholders: Vec<OwnedFd>,
     link_port: Option<u16>,
     hosts: Vec<Host>,
@@ -394,11 +396,17 @@ impl Forwarder {
             let Listener {
                 socket,
                 address,
-                is_private,
+                role,
             } = &self.listeners[listener];
             match Socket::accept(socket, *address) {
-                Ok((client, peer, local)) if *is_private => {
-                    self.add(local.port(), client, peer, Origin::ELSEWHERE)
+                Ok((client, peer, local)) if let Some(role) = role => {
+                    // A client must not wait for a route, which may turn out to exclude it.
+                    let (port, now) = (local.port(), self.now);
+                    let pool = self.pools.get_mut(&port).ok_or(None);
+                    match pool.and_then(|it| it.admit(port, role, now)) {
+                        Ok(()) => self.add(port, client, peer, Origin::ELSEWHERE),
+                        Err(warning) => self.warnings.extend(warning),
+                    }
                 }
                 Ok((mut client, peer, local)) => {
                     let (port, origin) = (local.port(), Origin::of(peer, local.ip(), networks > 0));
@@ -491,7 +499,7 @@ impl Forwarder {
         }
         self.unwatch_listeners()?;
         let is_outdated = |it: &mut Listener| {
-            !it.is_private && it.address.port() == port && it.address.ip().is_unspecified()
+            it.role.is_none() && it.address.port() == port && it.address.ip().is_unspecified()
         };
         for listener in self.listeners.extract_if(.., is_outdated) {
             stop_listening(&listener.socket)?;
@@ -625,12 +633,14 @@ impl Forwarder {
                 Ok(Message::LinkPort(port)) => next.link_port = Some(port),
                 Ok(Message::Listeners) => next
                     .listeners
-                    .extend(files.into_iter().map(|it| (it, false))),
+                    .extend(files.into_iter().map(|it| (it, None))),
+                Ok(Message::Role(role)) => next.role = role,
                 Ok(Message::Placeholders) => next.placeholders.extend(files),
                 Ok(Message::Network(task)) => {
                     let mut files = files.into_iter();
                     next.namespaces.extend(files.next().map(|it| (task, it)));
-                    next.listeners.extend(files.map(|it| (it, true)));
+                    let role = Some(std::mem::take(&mut next.role));
+                    next.listeners.extend(files.map(|it| (it, role.clone())));
                 }
                 Ok(Message::Route(route)) => match next.routes.get_mut(&route.port) {
                     Some(known) => known.backends.extend(route.backends),
@@ -659,7 +669,7 @@ impl Forwarder {
     }
 
     fn greet(&self, agent: &OwnedFd) -> io::Result<()> {
-        let listeners = self.listeners.iter().filter(|it| !it.is_private);
+        let listeners = self.listeners.iter().filter(|it| it.role.is_none());
         let listeners: Vec<_> = listeners.map(|it| it.socket.as_fd()).collect();
         for part in listeners.chunks(LISTENERS_PER_MESSAGE) {
             control::send(agent, &Message::Listeners, part)?;
@@ -676,15 +686,15 @@ impl Forwarder {
         control::send(agent, &Message::Commit, &[])
     }
 
-    fn set_listeners(&mut self, sockets: Vec<(OwnedFd, bool)>) -> io::Result<()> {
+    fn set_listeners(&mut self, sockets: Vec<(OwnedFd, Option<String>)>) -> io::Result<()> {
         let mut listeners = Vec::new();
-        for (socket, is_private) in sockets {
+        for (socket, role) in sockets {
             let socket = TcpListener::from(socket);
             let address = socket.local_addr()?;
             listeners.push(Listener {
                 socket,
                 address,
-                is_private,
+                role,
             });
         }
         let kept: BTreeSet<_> = listeners.iter().map(|it| it.address).collect();

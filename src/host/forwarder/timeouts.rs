@@ -67,6 +67,7 @@ pub(crate) const RECEIVER_STALL: Duration = Duration::from_secs(60);
 
 // Warnings
 
+pub(crate) const REJECTION_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) const OVERLOAD_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Minimum interval between two reports of a missing source address.
 pub(crate) const SOURCE_REPORT_INTERVAL: Duration = Duration::from_secs(10);

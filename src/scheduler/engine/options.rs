@@ -25,7 +25,7 @@ pub struct EngineOptions {
     pub executor: ExecutorSetup,
     /// Decrypts secrets; `None` without a replica key.
     pub secret_cipher: Option<Arc<SecretCipher>>,
-    /// Whether hosts close the task ports behind exposed ports (`-close_task_ports`).
+    /// Whether hosts close the ports of tasks to other machines and users (`-close_task_ports`).
     pub closes_task_ports: bool,
     /// Maximum number of instances per job.
     pub max_tasks_per_job: u32,

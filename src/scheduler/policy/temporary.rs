@@ -177,6 +177,7 @@ fn base(job: &TaskConfig, key: &JobKey, is_build: bool) -> TaskConfig {
             image_process: job.runtime.image_process.clone(),
             network: job.runtime.network,
             isolation: job.runtime.isolation.clone(),
+            closes_other_ports: job.runtime.closes_other_ports,
             blocked: job.runtime.blocked,
             has_clean_workdir: job.runtime.has_clean_workdir,
             has_no_new_privileges: job.runtime.has_no_new_privileges,

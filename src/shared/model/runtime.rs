@@ -65,6 +65,9 @@ pub struct RuntimeConfig {
     pub disposable: Vec<String>,
     /// Whether the working directory and `HOME` are separate subdirectories of the sandbox, apart from the logs.
     pub has_clean_workdir: bool,
+    /// Whether the host closes every other TCP port that the task listens on. The scheduler sets it for each isolated
+    /// task that is submitted. It is no part of the API, and is by itself no reason for an update.
+    pub closes_other_ports: bool,
 }
 
 /// The exceptions of an isolated task.
@@ -504,6 +507,7 @@ impl RuntimeConfig {
             let mut parts = vec![format!("port {}", it.port)];
             parts.extend(it.target.map(|port| format!("target {port}")));
             parts.push(if it.is_public { "public" } else { "loopback" }.to_owned());
+            parts.extend(it.users.iter().map(|user| format!("user {user}")));
             parts.extend(it.is_http.then(|| "HTTP".to_owned()));
             parts.extend(it.check.as_ref().map(|path| format!("check {path}")));
             parts.extend(it.uses_proxy_protocol.then(|| "PROXY protocol".to_owned()));
@@ -609,6 +613,8 @@ pub struct ExposedPort {
     pub target: Option<u16>,
     /// Whether the port speaks HTTP/1. Without `check`, a new task is then ready once `/` answers.
     pub is_http: bool,
+    /// The users that may connect to a [restricted](Self::is_restricted) port, besides the job's role and root.
+    pub users: Vec<String>,
 }
 
 impl ExposedPort {
@@ -628,6 +634,9 @@ impl ExposedPort {
         if self.is_public {
             fields.push("public=True".to_owned());
         }
+        if !self.users.is_empty() {
+            fields.push(format!("users=['{}']", self.users.join("', '")));
+        }
         if self.uses_proxy_protocol {
             fields.push("proxy_protocol=True".to_owned());
         }
@@ -640,6 +649,11 @@ impl ExposedPort {
     /// Whether forwarders may read its requests and responses.
     pub fn speaks_http(&self) -> bool {
         self.is_http || self.check.is_some()
+    }
+
+    /// Whether only the job's role, root and [`Self::users`] may connect. An HTTP port is open to proxies of any user.
+    pub fn is_restricted(&self) -> bool {
+        !self.is_public && !self.speaks_http()
     }
 
     /// Whether a download or an upload may delay the stop of its task. A job that sets `drain_secs` has chosen a limit.
@@ -672,7 +686,7 @@ tagged_struct! {
         12 has_no_new_privileges since 6, 13 build since 6, 14 named_secrets since 6, 15 secret_files since 6,
         16 temporary since 6, 17 build_steps since 7, 18 rebuild_id since 7, 19 isolation since 7,
         20 blocked since 7, 21 backup since 7, 22 expendable_data since 7, 23 domains since 7,
-        24 disposable since 8, 25 has_clean_workdir since 9,
+        24 disposable since 8, 25 has_clean_workdir since 9, 26 closes_other_ports since 10,
     }
     Isolation optional { 0 paths }
     BlockedTraffic optional { 0 host, 1 link_local }
@@ -682,6 +696,6 @@ tagged_struct! {
     SecretRef { 0 name, 1 version }
     ExposedPort {
         0 name, 1 port, 2 is_public, 3 check, 4 uses_proxy_protocol, 5 drain_secs, 6 target since 5,
-        7 is_http since 7,
+        7 is_http since 7, 8 users since 10,
     }
 }

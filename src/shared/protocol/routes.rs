@@ -17,11 +17,11 @@ pub fn port_marker(port: u16) -> String {
 pub struct RouteTable {
     /// Ordered by port. A route exists while its job has an active task, ready or not.
     pub routes: Vec<Route>,
-    /// Whether hosts close the task ports behind the routes to other machines.
+    /// Whether hosts close task ports to other machines, and [restricted](Route::is_restricted) ports to other users.
     pub closes_task_ports: bool,
     /// The fingerprint of the agent key. It requests a [`ContactReport`].
     pub agent_key: Option<String>,
-    /// The hosts that may open links, and to which closed task ports stay open. Empty without routes.
+    /// The hosts that may open links, and to which closed task ports stay open.
     pub hosts: Vec<Peer>,
     /// The ports of jobs without tasks, which no other program may take.
     pub kept_ports: BTreeMap<u16, KeptPort>,
@@ -58,9 +58,17 @@ pub struct Route {
     pub is_watched: bool,
     /// The names under which the edge serves the port. While a job changes its port, both routes have them.
     pub domains: BTreeSet<String>,
+    /// For a restricted port: the task ports behind it that other hosts may be able to reach, from the time at which
+    /// they are assigned. Only the client's host knows the client's user.
+    pub task_ports: Vec<(AgentId, u16)>,
 }
 
 impl Route {
+    /// Like [`ExposedPort::is_restricted`].
+    pub fn is_restricted(&self) -> bool {
+        !self.is_http && self.exposed.is_restricted()
+    }
+
     /// All targets.
     pub fn all_backends(&self) -> impl Iterator<Item = &Backend> {
         self.backends.iter().chain(&self.linked)
@@ -123,7 +131,10 @@ pub struct BlockedPort {
 
 tagged_struct! {
     BlockedPort { 0 port, 1 reason, 2 is_open }
-    Route { 0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local, 6 is_http, 7 is_watched, 8 domains }
+    Route {
+        0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local, 6 is_http, 7 is_watched, 8 domains,
+        9 task_ports,
+    }
     RouteTable { 0 routes, 1 closes_task_ports, 2 hosts, 3 agent_key, 4 kept_ports, 5 stops }
     KeptPort { 0 role, 1 is_public }
     Peer { 0 agent, 1 host, 2 address, 3 key }

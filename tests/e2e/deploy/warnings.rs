@@ -72,7 +72,7 @@ fn batch_job_that_has_failed_gets_its_warnings_again() {
 }
 
 #[test]
-fn port_that_is_not_http_is_noted_once() {
+fn public_port_that_is_not_http_is_noted_once() {
     let world = started("warnings-port");
     let port = free_port();
     let job = |expose: &str, more: &str| {
@@ -80,21 +80,23 @@ fn port_that_is_not_http_is_noted_once() {
         format!("service('db', '{server}', expose=Expose('db', {port}, {expose}), {more})")
     };
     let note = format!("can connect to port {port}");
-    assert!(!deploy(&world, &job("http=True", ""), &["--dry-run"], 0).contains(&note));
-    let output = deploy(&world, &job("", ""), &[], 0);
+    for expose in ["", "http=True, public=True"] {
+        assert!(!deploy(&world, &job(expose, ""), &["--dry-run"], 0).contains(&note));
+    }
+    let output = deploy(&world, &job("public=True", ""), &[], 0);
     assert_has(
         &output,
-        &[&format!("Note: every local user and task {note}")],
+        &[&format!("every machine that reaches a host, {note}")],
     );
     assert_eq!(output.matches(&note).count(), 1, "{output}");
 
     for more in ["", "env={'A': 'b'}"] {
-        let output = deploy(&world, &job("", more), &["--dry-run", "--json"], 0);
+        let output = deploy(
+            &world,
+            &job("public=True", more),
+            &["--dry-run", "--json"],
+            0,
+        );
         assert!(!output.contains(&note), "{output}");
     }
-    let public = deploy(&world, &job("public=True", ""), &["--dry-run"], 0);
-    assert_has(
-        &public,
-        &[&format!("every machine that reaches a host, {note}")],
-    );
 }

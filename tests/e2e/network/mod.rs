@@ -1,5 +1,6 @@
 //! Exposed ports and service discovery.
 
+pub(crate) mod closed_ports;
 pub(crate) mod discovery;
 pub(crate) mod domains;
 pub(crate) mod expose;

@@ -242,7 +242,7 @@ while os.path.exists(directory + '/ports'):
 ";
 
 /// Starts a cluster that closes task ports, and returns it with another machine.
-fn closing_cluster(name: &str) -> Option<(World, Machine)> {
+pub(super) fn closing_cluster(name: &str) -> Option<(World, Machine)> {
     let other = Machine::next_to_new_host()?;
     require_program("nft")?;
     let mut world = World::new(name);
@@ -256,11 +256,11 @@ fn closing_cluster(name: &str) -> Option<(World, Machine)> {
 }
 
 /// Whether the other machine can connect over IPv4 and over IPv6.
-fn accepts(other: &Machine, port: u16) -> [bool; 2] {
+pub(super) fn accepts(other: &Machine, port: u16) -> [bool; 2] {
     other.run(|| [HOST_V4, HOST_V6].map(|host| TcpStream::connect((host, port)).is_ok()))
 }
 
-fn succeed(world: &World, args: &[&str]) {
+pub(super) fn succeed(world: &World, args: &[&str]) {
     let output = world.client(args);
     assert!(output.status.success(), "{}", text(&output));
 }

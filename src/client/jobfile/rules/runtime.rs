@@ -226,6 +226,7 @@ fn exposed_port(
         is_public: given["public"] == true,
         check: text(&given["check"]),
         is_http: given["http"] == true,
+        users: items(&given["users"]).filter_map(text).collect(),
         uses_proxy_protocol: given["proxy_protocol"] == true,
         drain_secs: number(given, "drain_secs", 0, i32::MAX.cast_unsigned())?,
         target: given

@@ -1,11 +1,11 @@
-//! Closes task ports to other machines, with an nftables table of its own.
+//! Closes task ports to other machines and to other users, with an nftables table of its own.
 //!
 //! A packet that one table rejects is rejected, whatever others accept, so the rules of ufw, firewalld and Docker stay
 //! as they are. The table exists only while a port is closed, and outlives the agent like the tasks.
 //! A [`Guard`] keeps the ports closed between a flush of the host's rules and the table's restoration.
 
-use super::foreign_sockets::Endpoint;
 use super::guard::Guard;
+use super::rules::Rules;
 use crate::timeouts;
 use aurora_base::missing::MissingOk;
 use aurora_forwarder::nft;
@@ -16,10 +16,8 @@ use nix::sys::socket::{
     AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, socket,
 };
 use smol::Async;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,20 +25,11 @@ use std::sync::Arc;
 /// Holds the name of the table while it may exist. The packages' scripts delete both at a purge or a downgrade.
 const MARKER_FILE: &str = "firewall";
 
-/// Remembers the UDP datagrams that were sent from closed ports, by remote address, remote port and local port. Any
-/// program may get such a port as its source port. Connection tracking would slow down all traffic of the host.
-const SENT_SETS: &str = "\
-set sent_ip { type ipv4_addr . inet_service . inet_service; flags dynamic, timeout; timeout 30s; size 65535; }
-set sent_ip6 { type ipv6_addr . inet_service . inet_service; flags dynamic, timeout; timeout 30s; size 65535; }";
-
-/// The closed ports, each with the addresses that may still connect.
-pub(super) type ClosedPorts = BTreeMap<u16, BTreeSet<IpAddr>>;
-
 #[derive(Debug)]
 pub(super) struct Firewall {
     table: String,
     marker: PathBuf,
-    /// The input rules; empty without a table. `None` if the kernel's state is unknown.
+    /// The table's contents; empty without a table. `None` if the kernel's state is unknown.
     installed: Option<String>,
     /// Announces every change of the host's rules, while the table exists.
     changes: Option<Async<File>>,
@@ -69,13 +58,9 @@ impl Firewall {
         }
     }
 
-    /// Closes exactly these ports, except for the `foreign` endpoints. The error names the cause and the remedy.
-    pub(super) async fn apply(
-        &mut self,
-        closed: &ClosedPorts,
-        foreign: &BTreeSet<Endpoint>,
-    ) -> io::Result<()> {
-        let (table, rules) = (self.table.clone(), input_rules(closed, foreign));
+    /// Installs exactly these rules. The error names the cause and the remedy.
+    pub(super) async fn apply(&mut self, rules: &Rules) -> io::Result<()> {
+        let (table, rules) = (self.table.clone(), rules.to_string());
         // Reloading the host's saved ruleset may restore an older copy of this table. The checksum reveals that.
         let comment = format!(
             "comment \"{:08x}\"",
@@ -95,15 +80,12 @@ impl Firewall {
             log::warn!("another program has changed the nftables table {table}; restoring it");
         }
         let mut script = format!("table inet {table}\ndelete table inet {table}\n");
-        if !closed.is_empty() {
+        if !rules.is_empty() {
             if !nix::unistd::geteuid().is_root() {
                 return Err(io::Error::other("the agent is not root"));
             }
-            let output = output_rules(closed);
             script += &format!(
-                "table inet {table} {{\n{SENT_SETS}\n\
-                 chain input {{\ntype filter hook input priority -10\n{rules} {comment}\n}}\n\
-                 chain output {{\ntype filter hook output priority -10\n{output}\n}}\n}}\n"
+                "table inet {table} {{\n{rules}chain checksum {{ return {comment}; }}\n}}\n"
             );
             // ORDER: before the change, so that a flush right after it is noticed.
             self.changes = self.changes.take().or_else(|| subscribe().ok());
@@ -113,7 +95,7 @@ impl Firewall {
         }
         self.installed = None;
         let result = rt::unblock(move || nft::run(&script)).await;
-        if closed.is_empty() {
+        if rules.is_empty() {
             // A failed deletion is ignored: if nft does not work, it has never created the table.
             self.changes = None;
             self.guard = None;
@@ -149,6 +131,15 @@ impl Firewall {
         }
     }
 
+    /// The names of the table and of its copy, while they exist.
+    pub(super) fn tables(&self) -> Vec<String> {
+        let table = self.changes.as_ref().map(|_| self.table.clone());
+        table
+            .into_iter()
+            .chain(self.guard.as_ref().map(|it| it.table()))
+            .collect()
+    }
+
     /// Completes when the host's rules have changed. `nft flush ruleset` deletes this table too.
     pub(super) async fn next_change(&mut self) {
         let Some(changes) = &self.changes else {
@@ -179,52 +170,4 @@ fn subscribe() -> io::Result<Async<File>> {
         &NetlinkAddr::new(0, 1 << (libc::NFNLGRP_NFTABLES - 1)),
     )?;
     Async::new(socket.into())
-}
-
-fn output_rules(closed: &ClosedPorts) -> String {
-    let ports = nft::list(closed.keys());
-    let mut rules = "oif lo accept\n".to_owned();
-    for family in ["ip", "ip6"] {
-        rules += &format!(
-            "udp sport {{ {ports} }} update @sent_{family} {{ {family} daddr . udp dport . udp sport }}\n"
-        );
-    }
-    rules
-}
-
-/// Only new TCP connections are rejected, so replies pass without connection tracking.
-fn input_rules(closed: &ClosedPorts, foreign: &BTreeSet<Endpoint>) -> String {
-    if closed.is_empty() {
-        return String::new();
-    }
-    let mut rules = "iif lo accept\n".to_owned();
-    for Endpoint { protocol, ip, port } in foreign {
-        let destination = match ip {
-            IpAddr::V4(ip) if ip.is_unspecified() => "meta nfproto ipv4".to_owned(),
-            IpAddr::V6(ip) if ip.is_unspecified() => "meta nfproto ipv6".to_owned(),
-            IpAddr::V4(ip) => format!("ip daddr {ip}"),
-            IpAddr::V6(ip) => format!("ip6 daddr {ip}"),
-        };
-        rules += &format!("{destination} {} dport {port} accept\n", protocol.name());
-    }
-    let mut by_peers = BTreeMap::<_, Vec<_>>::new();
-    for (port, ips) in closed {
-        by_peers.entry(ips).or_default().push(port);
-    }
-    for (family, is_ipv4) in [("ip", true), ("ip6", false)] {
-        rules += &format!("{family} saddr . udp sport . udp dport @sent_{family} accept\n");
-        for (ips, ports) in &by_peers {
-            let (ips, ports) = (
-                nft::list(ips.iter().filter(|it| it.is_ipv4() == is_ipv4)),
-                nft::list(ports),
-            );
-            if !ips.is_empty() {
-                rules += &format!("{family} saddr {{ {ips} }} th dport {{ {ports} }} accept\n");
-            }
-        }
-    }
-    let ports = nft::list(closed.keys());
-    format!(
-        "{rules}udp dport {{ {ports} }} drop\ntcp dport {{ {ports} }} tcp flags & (syn | ack) == syn reject with tcp reset"
-    )
 }

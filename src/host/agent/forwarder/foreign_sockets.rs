@@ -3,12 +3,13 @@
 //! A job chooses its targets, and need not bind them. A firewall rule that matched only the port would let it cut off
 //! any service of the host, even one that starts later. The kernel does not announce new sockets, so they are polled.
 
+use crate::host::ExposedTask;
 use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_executor::os::proc;
 use aurora_net::rt;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -23,7 +24,7 @@ pub(super) enum Protocol {
 
 impl Protocol {
     /// Its name in `/proc/net` and in nftables.
-    pub(super) fn name(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
             Self::Udp => "udp",
@@ -37,6 +38,19 @@ pub(super) struct Endpoint {
     pub(super) protocol: Protocol,
     pub(super) ip: IpAddr,
     pub(super) port: u16,
+}
+
+impl Endpoint {
+    /// The nftables expression that matches its traffic.
+    pub(super) fn to_match(self) -> String {
+        let destination = match self.ip {
+            IpAddr::V4(ip) if ip.is_unspecified() => "meta nfproto ipv4".to_owned(),
+            IpAddr::V6(ip) if ip.is_unspecified() => "meta nfproto ipv6".to_owned(),
+            IpAddr::V4(ip) => format!("ip daddr {ip}"),
+            IpAddr::V6(ip) => format!("ip6 daddr {ip}"),
+        };
+        format!("{destination} {} dport {}", self.protocol.name(), self.port)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,13 +68,24 @@ pub(super) struct Owner {
     pub(super) processes: BTreeSet<(i32, u64)>,
 }
 
+impl From<&ExposedTask> for Owner {
+    fn from(task: &ExposedTask) -> Self {
+        Self {
+            uids: [task.uid].into(),
+            processes: task.processes.clone(),
+        }
+    }
+}
+
 impl Owner {
     fn holds(&self, socket: &Socket) -> bool {
         // A task's UID proves ownership, unless it is root, which also runs the host's services. Other sockets need a
         // search of the task's processes, because a container has users of its own.
-        if socket.uid != 0 && self.uids.contains(&socket.uid) {
-            return true;
-        }
+        socket.uid != 0 && self.uids.contains(&socket.uid) || self.has_socket(socket.inode)
+    }
+
+    /// Whether one of their processes has this socket. Blocks.
+    pub(super) fn has_socket(&self, inode: u64) -> bool {
         let mut processes = Vec::new();
         for (pid, start_ticks) in &self.processes {
             if let Some(root) = proc::stat(*pid).filter(|it| it.start_ticks == *start_ticks) {
@@ -68,7 +93,8 @@ impl Owner {
                 processes.extend(proc::descendants_of(*pid).unwrap_or_default());
             }
         }
-        processes.iter().any(|it| has_socket(it.pid, socket.inode))
+        let mut sockets = processes.iter().flat_map(|it| proc::sockets_of(it.pid));
+        sockets.any(|(_, found)| found == inode)
     }
 }
 
@@ -125,8 +151,8 @@ impl ForeignSockets {
         let mut sockets = BTreeMap::new();
         let (mut own, mut foreign) = (Vec::new(), Vec::new());
         for socket in found {
-            let Endpoint { ip, port, .. } = socket.endpoint;
-            let Some(owner) = owners.get(&port).filter(|_| !ip.is_loopback()) else {
+            let port = socket.endpoint.port;
+            let Some(owner) = owners.get(&port) else {
                 continue;
             };
             let ownership = match self.sockets.get(&socket) {
@@ -172,16 +198,6 @@ fn with_ipv4(foreign: &[Endpoint], own: &[Endpoint]) -> BTreeSet<Endpoint> {
         }
     }
     endpoints
-}
-
-fn has_socket(pid: i32, inode: u64) -> bool {
-    let Ok(descriptors) = fs::read_dir(format!("/proc/{pid}/fd")) else {
-        return false;
-    };
-    let wanted = format!("socket:[{inode}]");
-    descriptors
-        .flatten()
-        .any(|it| fs::read_link(it.path()).is_ok_and(|link| link.as_os_str() == wanted.as_str()))
 }
 
 /// Returns the host's TCP listeners and UDP sockets, including those of the kernel, such as WireGuard's.

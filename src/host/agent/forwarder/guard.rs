@@ -28,7 +28,11 @@ const CHAIN_ATTRIBUTES: &[u16] = &[3, 4, 5, 7];
 /// Name, flags, key type, key length, size, timeout and user data.
 const SET_ATTRIBUTES: &[u16] = &[SET_NAME, 3, 4, 5, 9, 11, 13];
 /// Set and elements.
-const ELEMENT_ATTRIBUTES: &[u16] = &[SET_NAME, 3];
+const ELEMENT_ATTRIBUTES: &[u16] = &[SET_NAME, SET_ELEMENTS];
+const SET_ELEMENTS: u16 = 3;
+const LIST_ELEMENT: u16 = 1;
+const ELEMENT_KEY: u16 = 1;
+const DATA_VALUE: u16 = 1;
 /// Chain and expressions.
 const RULE_ATTRIBUTES: &[u16] = &[2, 4];
 
@@ -55,13 +59,33 @@ impl Guard {
         Ok(Self { socket, id })
     }
 
+    /// The name of the copy.
+    pub(super) fn table(&self) -> String {
+        // Administrators save `nft list ruleset` to load it later, which fails as a whole if it names a table that has
+        // an owner. The trailing space is lost on the way, so they load another table, which ends when `nft` exits.
+        format!("aurora-guard-{} ", self.id)
+    }
+
+    /// Returns the keys in a set of any table.
+    pub(super) fn keys(&self, table: &str, set: &str) -> io::Result<Vec<Vec<u8>>> {
+        let name = |kind, name| attribute(kind, format!("{name}\0").as_bytes());
+        let filter = [name(TABLE, table), name(SET_NAME, set)].concat();
+        let mut found = self.list(libc::NFT_MSG_GETSETELEM, &filter, &[SET_ELEMENTS])?;
+        for kind in [SET_ELEMENTS, LIST_ELEMENT, ELEMENT_KEY, DATA_VALUE] {
+            let inner = found.iter().flat_map(|it| split(it));
+            let inner = inner.filter(|(other, _)| *other == kind);
+            found = inner
+                .filter_map(|(_, it)| Some(it.get(4..)?.to_vec()))
+                .collect();
+        }
+        Ok(found)
+    }
+
     /// Replaces the copy with the current contents of `table`, in one transaction. Blocks.
     /// [`io::ErrorKind::NotFound`] means that `table` does not exist.
     pub(super) fn copy(&self, table: &str) -> io::Result<()> {
         let source = attribute(TABLE, format!("{table}\0").as_bytes());
-        // Administrators save `nft list ruleset` to load it later, which fails as a whole if it names a table that has
-        // an owner. The trailing space is lost on the way, so they load another table, which ends when `nft` exits.
-        let target = attribute(TABLE, format!("aurora-guard-{} \0", self.id).as_bytes());
+        let target = attribute(TABLE, format!("{}\0", self.table()).as_bytes());
         let change = |kind, flags, rest: &[u8]| request(kind, flags, &[&target, rest].concat());
         let add = |kind, rest: &[u8]| change(kind, libc::NLM_F_CREATE | libc::NLM_F_APPEND, rest);
         let owner = attribute(TABLE_FLAGS, &TABLE_FLAG_OWNER.to_be_bytes());
@@ -153,15 +177,20 @@ fn message(kind: c_int, flags: c_int, attributes: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the `wanted` ones of these attributes.
-fn select(mut attributes: &[u8], wanted: &[u16]) -> Vec<u8> {
-    let mut selected = Vec::new();
-    while let Some(&[a, b, c, d]) = attributes.first_chunk() {
+fn select(attributes: &[u8], wanted: &[u16]) -> Vec<u8> {
+    let selected = split(attributes).filter(|(kind, _)| wanted.contains(kind));
+    selected.flat_map(|(_, it)| it).copied().collect()
+}
+
+/// Returns the type of each attribute, and its bytes with the header and the padding.
+fn split(mut attributes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+    std::iter::from_fn(move || {
+        let &[a, b, c, d] = attributes.first_chunk()?;
         let length = usize::from(u16::from_ne_bytes([a, b])).next_multiple_of(4);
-        let (attribute, rest) = attributes.split_at(length.clamp(4, attributes.len()));
-        if wanted.contains(&(u16::from_ne_bytes([c, d]) & libc::NLA_TYPE_MASK as u16)) {
-            selected.extend(attribute);
-        }
-        attributes = rest;
-    }
-    selected
+        let attribute = attributes.split_off(..length.clamp(4, attributes.len()))?;
+        Some((
+            u16::from_ne_bytes([c, d]) & libc::NLA_TYPE_MASK as u16,
+            attribute,
+        ))
+    })
 }

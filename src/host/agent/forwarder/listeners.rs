@@ -20,6 +20,12 @@ use std::os::unix::net::{self as unix, UnixDatagram};
 const SPARE_RANGE_MIN: u32 = 8;
 const DEFAULT_RANGE: RangeInclusive<u16> = 31_000..=32_000;
 
+/// The addresses of a port that is not public.
+pub(super) const LOOPBACK: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::LOCALHOST),
+    IpAddr::V6(Ipv6Addr::LOCALHOST),
+];
+
 type Sockets = Vec<(SocketAddr, TcpListener)>;
 
 /// The function that opens a socket: [`listen`] or [`reserve_address`].
@@ -269,7 +275,7 @@ fn bind(
     let ips: [IpAddr; 2] = if is_public {
         [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()]
     } else {
-        [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]
+        LOOPBACK
     };
     let replaced: Vec<_> = replaced.iter().map(|(_, socket)| socket).collect();
     let mut sockets = Vec::new();
@@ -313,6 +319,7 @@ mod tests {
                 is_public: false,
                 check: None,
                 uses_proxy_protocol: false,
+                users: Vec::new(),
                 drain_secs: 0,
                 target: None,
                 is_http: false,
@@ -334,6 +341,7 @@ mod tests {
             is_http: false,
             is_watched: false,
             domains: Default::default(),
+            task_ports: Vec::new(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! This host's own tasks as backends, and their private networks.
 
-use super::firewall::ClosedPorts;
 use super::foreign_sockets::Owner;
+use super::rules::ClosedPorts;
 use crate::host::ExposedTask;
 use crate::timeouts;
 use aurora_executor::network::{ExposedPorts, PrivateNetwork};
@@ -108,6 +108,32 @@ pub(super) fn ports_to_close(tasks: &Tasks, routes: &[Route]) -> BTreeMap<u16, O
         }
     }
     ports
+}
+
+/// Returns the restricted task ports that no other host needs: clients cannot look them up, and use the forwarder.
+pub(super) fn unlisted_ports(tasks: &Tasks) -> BTreeSet<u16> {
+    let tasks = tasks.values().filter(|it| !it.is_private);
+    let mut ports = BTreeSet::new();
+    for task in tasks {
+        for (exposed, port) in task.ports.iter().filter(|it| it.0.is_restricted()) {
+            if !exposed
+                .target
+                .map_or(task.is_announced, |it| it == exposed.port)
+            {
+                ports.insert(*port);
+            }
+        }
+    }
+    ports
+}
+
+/// Whether the forwarder listens on a route's port. It does not if a local task has that as one of its `fixed` ports:
+/// clients reach that task directly.
+pub(super) fn is_forwarded(route: &Route, tasks: &Tasks, fixed: &BTreeSet<u16>) -> bool {
+    let port = route.exposed.port;
+    let private = tasks.values().filter(|it| it.is_private);
+    let mut private = private.flat_map(|it| &it.ports);
+    !fixed.contains(&port) && (!route.is_host_local || private.any(|it| it.0.port == port))
 }
 
 /// Returns the closed targets, each with the tasks that may listen on it.
@@ -231,6 +257,7 @@ mod tests {
             is_public: false,
             check: None,
             uses_proxy_protocol: false,
+            users: Vec::new(),
             drain_secs: 0,
             target: None,
             is_http: false,

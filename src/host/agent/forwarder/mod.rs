@@ -12,17 +12,21 @@
 //! upgrade the agent starts the new executable and moves the listeners to it. The old process keeps receiving routes,
 //! and exits after its last connection.
 
+mod closing;
 mod firewall;
 mod foreign_sockets;
 mod guard;
 mod keys;
 mod listeners;
 mod local;
+mod other_ports;
 mod outbound;
 mod process;
 mod reachability;
 mod resolver;
+mod restrictions;
 mod routes;
+mod rules;
 mod sites;
 
 use crate::edge::Edge;
@@ -35,16 +39,19 @@ use aurora_base::tagged::{Decoder, Encoder};
 use aurora_model::{AgentId, Ports};
 use aurora_net::rt;
 use aurora_protocol::agent::MESSAGE_BYTES_MAX;
-use aurora_protocol::routes::{BlockedPort, Route, RouteTable};
-use firewall::{ClosedPorts, Firewall};
+use aurora_protocol::routes::{BlockedPort, RouteTable};
+use firewall::Firewall;
 use foreign_sockets::ForeignSockets;
 use futures_lite::{FutureExt, future};
 use keys::LinkKeys;
 use listeners::Listeners;
 use local::{Networks, Tasks};
+use other_ports::OtherPorts;
 use process::{Configuration, Process};
 use reachability::Reachability;
 use resolver::Resolver;
+use restrictions::Restrictions;
+use rules::Rules;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -68,6 +75,8 @@ pub(crate) struct Supervisor {
     pub(crate) edge: Edge,
     firewall: Firewall,
     foreign_sockets: ForeignSockets,
+    other_ports: OtherPorts,
+    restrictions: Restrictions,
     networks: Networks,
     /// `None` while unknown; a running forwarder is left alone then.
     table: Option<RouteTable>,
@@ -106,6 +115,8 @@ impl Supervisor {
             tasks,
             edge: Edge::default(),
             foreign_sockets: ForeignSockets::default(),
+            other_ports: OtherPorts::default(),
+            restrictions: Restrictions::new(host.data_dir().to_owned()),
             networks: Networks::default(),
             listeners: Listeners::reserving(reserved, clock::now() + timeouts::PORT_RESERVATION),
             resolver: Resolver::default(),
@@ -166,12 +177,15 @@ impl Supervisor {
                     routing,
                     &self.tasks,
                 );
+                let rejections = self.restrictions.log_rejections(self.firewall.tables());
                 resolved
                     .or(local)
                     .or(exit)
                     .or(self.firewall.next_change())
                     .or(self.foreign_sockets.change())
+                    .or(self.other_ports.change())
                     .or(self.networks.address_change())
+                    .or(async { match rejections.await {} })
                     .await;
                 true
             };
@@ -198,7 +212,7 @@ impl Supervisor {
     pub(crate) async fn stop(mut self) {
         if self.tasks.snapshot().0.values().all(|it| it.is_terminal) {
             self.firewall
-                .apply(&ClosedPorts::new(), &BTreeSet::new())
+                .apply(&Rules::default())
                 .await
                 .unwrap_or_default();
         }
@@ -226,15 +240,21 @@ impl Supervisor {
                 .refresh(routes::hosts(table, &self.agent))
                 .await;
         }
-        let open = self.close_ports(tasks).await;
+        // ORDER: a restricted port has its rules before it has a listener.
+        let fixed = self.ports.fixed();
+        let held = self.ports_of_forwarder(tasks, &fixed);
+        let open = self.close_ports(tasks, &held).await;
         let (mut blocked, mut retry_at) = match &table {
-            Some(table) => self.forward(table, tasks).await,
+            Some(table) => self.forward(table, tasks, &fixed).await,
             None => (Vec::new(), Instant::NEVER),
         };
         if let Some(table) = &table {
             self.edge.set_sites(self.sites(table, tasks));
         }
-        if !open.is_empty() {
+        if held != self.ports_of_forwarder(tasks, &fixed) {
+            retry_at = Instant::ZERO;
+        }
+        if !open.is_empty() || self.restrictions.lacks_account() {
             retry_at = retry_at.min(clock::now() + timeouts::FIREWALL_RETRY_INTERVAL);
         }
         blocked.extend(open);
@@ -242,42 +262,13 @@ impl Supervisor {
         retry_at
     }
 
-    /// Closes the task ports, unless the table leaves them open. Returns those for which that failed.
-    async fn close_ports(&mut self, tasks: &Tasks) -> Vec<BlockedPort> {
-        let table = self.table.as_ref();
-        let mut ports = local::ports_to_close(tasks, table.map_or(&[], |it| &it.routes));
-        if table.is_some_and(|it| !it.closes_task_ports) {
-            ports.clear();
-        }
-        let mut closed = ClosedPorts::new();
-        for (port, exposed) in &ports {
-            let peers = table.zip(*exposed);
-            let peers = peers.map(|(table, exposed)| routes::peers(table, exposed, &self.resolver));
-            closed.insert(*port, peers.unwrap_or_default());
-        }
-        let owners = local::target_owners(tasks, &closed);
-        let foreign = self.foreign_sockets.update(owners).await;
-        let Err(error) = self.firewall.apply(&closed, foreign).await else {
-            return Vec::new();
-        };
-        // Without a route table, it is unknown whether the cluster closes task ports at all, so report nothing.
-        if table.is_none() {
-            return Vec::new();
-        }
-        let ports = ports
-            .into_iter()
-            .map(|(port, exposed)| exposed.unwrap_or(port));
-        let ports: BTreeSet<u16> = ports.collect();
-        let open = |port| BlockedPort {
-            port,
-            reason: error.to_string(),
-            is_open: true,
-        };
-        ports.into_iter().map(open).collect()
-    }
-
     /// Configures the forwarders. Returns the ports that cannot be served, and the time of the next retry.
-    async fn forward(&mut self, table: &RouteTable, tasks: &Tasks) -> (Vec<BlockedPort>, Instant) {
+    async fn forward(
+        &mut self,
+        table: &RouteTable,
+        tasks: &Tasks,
+        fixed: &BTreeSet<u16>,
+    ) -> (Vec<BlockedPort>, Instant) {
         let targets = local::targets(tasks);
         let hosts = self.keys.hosts(table, &self.resolver);
         let (routes, mut is_complete) =
@@ -288,19 +279,10 @@ impl Supervisor {
             .map(|it| (it.exposed.port, it.job.clone()));
         self.ports.set_exposed(jobs.collect());
         is_complete &= self.adopt().await;
-        // Do not forward a port that a local task binds as its fixed port: clients reach that task directly.
-        let fixed = self.ports.fixed();
-        let is_forwarded = |route: &&Route| {
-            let port = route.exposed.port;
-            let mut private = tasks
-                .values()
-                .filter(|it| it.is_private)
-                .flat_map(|it| &it.ports);
-            !fixed.contains(&port) && (!route.is_host_local || private.any(|it| it.0.port == port))
-        };
         let reserved = self.listeners.reserved();
-        let forwarded = table.routes.iter().filter(is_forwarded);
-        let kept = local::ports_to_hold(table, tasks, &fixed);
+        let forwarded = table.routes.iter();
+        let forwarded = forwarded.filter(|it| local::is_forwarded(it, tasks, fixed));
+        let kept = local::ports_to_hold(table, tasks, fixed);
         let mut blocked = self
             .listeners
             .update(forwarded, &kept, |it| self.tasks.of_job(it));

@@ -172,6 +172,7 @@ impl Process {
             self.send(&Message::Stop(stop.clone()), &[]).await?;
         }
         for (task, network) in &networks.open {
+            self.send(&Message::Role(network.role.clone()), &[]).await?;
             let files = [network.namespace.as_fd(), network.listener.as_fd()];
             self.send(
                 &Message::Network(task.clone()),
@@ -183,12 +184,7 @@ impl Process {
             self.send(&Message::LinkPort(port), &[]).await?;
         }
         for route in routes {
-            for start in (0..route.backends.len().max(1)).step_by(BACKENDS_PER_MESSAGE) {
-                let end = route.backends.len().min(start + BACKENDS_PER_MESSAGE);
-                let backends = route.backends[start..end].to_vec();
-                self.send(&Message::Route(Route { backends, ..*route }), &[])
-                    .await?;
-            }
+            self.send_route(route).await?;
         }
         for (message, sockets) in [
             (Message::Listeners, listening),
@@ -201,6 +197,19 @@ impl Process {
         }
         self.send(&Message::Commit, &[]).await?;
         self.sent = Some(next);
+        Ok(())
+    }
+
+    async fn send_route(&self, route: &Route) -> io::Result<()> {
+        for start in (0..route.backends.len().max(1)).step_by(BACKENDS_PER_MESSAGE) {
+            let end = route.backends.len().min(start + BACKENDS_PER_MESSAGE);
+            let part = Route {
+                backends: route.backends[start..end].to_vec(),
+                clients: route.clients.clone(),
+                ..*route
+            };
+            self.send(&Message::Route(part), &[]).await?;
+        }
         Ok(())
     }
 

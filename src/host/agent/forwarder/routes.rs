@@ -5,7 +5,7 @@ use super::local::Targets;
 use super::resolver::Resolver;
 use aurora_forwarder::control;
 use aurora_model::AgentId;
-use aurora_protocol::routes::{Backend, Peer, RouteTable};
+use aurora_protocol::routes::{Backend, Peer, Route, RouteTable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -49,13 +49,24 @@ pub(super) fn hosts<'a>(table: &'a RouteTable, own: &AgentId) -> BTreeSet<&'a st
     others.map(|(_, host)| host.as_str()).collect()
 }
 
-/// Returns the addresses of the hosts that may reach the task ports behind an exposed port.
+/// Returns who may connect to a route's port, unless everyone may.
+pub(super) fn clients(table: &RouteTable, route: &Route) -> Option<control::Clients> {
+    let is_restricted = table.closes_task_ports && route.is_restricted();
+    is_restricted.then(|| control::Clients::new(&route.job, &route.exposed))
+}
+
+/// Returns the addresses of the hosts that reach the task ports behind an exposed port even if those are restricted.
 pub(super) fn peers(table: &RouteTable, port: u16, resolver: &Resolver) -> BTreeSet<IpAddr> {
     let routes = table.routes.iter().filter(|it| it.exposed.port == port);
-    let addresses = routes
-        .flat_map(|it| &it.peers)
-        .chain(&table.hosts)
-        .flat_map(|peer| addresses(peer, resolver));
+    outer_addresses(routes.flat_map(|it| &it.peers), resolver)
+}
+
+/// Returns the addresses of these hosts, without loopback.
+pub(super) fn outer_addresses<'a>(
+    hosts: impl IntoIterator<Item = &'a Peer>,
+    resolver: &Resolver,
+) -> BTreeSet<IpAddr> {
+    let addresses = hosts.into_iter().flat_map(|it| addresses(it, resolver));
     addresses.filter(|it| !it.is_loopback()).collect()
 }
 
@@ -132,6 +143,7 @@ pub(super) fn resolve(
             port,
             is_http: route.is_http || route.exposed.speaks_http(),
             is_watched: route.is_watched,
+            clients: clients(table, route),
             backends: backends.collect(),
         });
     }

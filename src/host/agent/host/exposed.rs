@@ -7,6 +7,7 @@ use aurora_base::sync::Mutex;
 use aurora_executor::os::proc;
 use aurora_executor::readiness::{self, ReadinessRecord};
 use aurora_forwarder::control::Stop;
+use aurora_model::job_data::JobData;
 use aurora_model::{ExposedPort, JobKey, ProbeResult, StopMode, TaskId, TaskReport, TaskState};
 use aurora_net::rt::{self, Notified, Notify};
 use aurora_protocol::order::Order;
@@ -23,9 +24,16 @@ pub(crate) struct ExposedTask {
     pub(crate) temporary_ports: Vec<u16>,
     /// Its job's targets in the host's network. A temporary task or a build may listen on them too.
     pub(crate) targets: Vec<u16>,
+    /// See [`known_ports`].
+    pub(crate) known_ports: BTreeSet<u16>,
+    /// See [`aurora_model::RuntimeConfig::closes_other_ports`].
+    pub(crate) closes_other_ports: bool,
+    /// Whether clients can look up its host and its ports.
+    pub(crate) is_announced: bool,
+    pub(crate) job: Option<JobKey>,
     pub(crate) role: String,
     pub(crate) uid: u32,
-    /// The PID and start time of its executor and its commands, if it has targets.
+    /// The PID and start time of its executor and its commands, if it has targets or closes other ports.
     pub(crate) processes: BTreeSet<(i32, u64)>,
     pub(crate) is_ready: bool,
     /// See [`ReadinessRecord::is_failure_tolerated`].
@@ -45,6 +53,10 @@ pub(crate) struct ExposedTask {
 }
 
 impl ExposedTask {
+    fn has_watched_sockets(&self) -> bool {
+        self.closes_other_ports || !self.targets.is_empty()
+    }
+
     /// Whether it may get connections. Unless it is ready, it gets only those that no ready task accepts.
     pub(crate) fn may_serve(&self) -> bool {
         self.is_ready || self.is_failure_tolerated && !self.is_withdrawn && !self.is_terminal
@@ -67,6 +79,21 @@ struct State {
     version: u64,
     /// The version that the firewall and the forwarder have; `None` without a supervisor.
     applied: Option<u64>,
+    /// Whether the cluster closes task ports, and that works on this host.
+    closes_ports: bool,
+}
+
+/// Returns the ports on which a task is meant to be reached: those behind an `Expose`, and those that it announces. A
+/// job that exposes nothing publishes its named ports itself, as with Apache Aurora.
+pub(super) fn known_ports(order: &Order) -> BTreeSet<u16> {
+    let (expose, announce) = (&order.runtime.expose, JobData::parse(&order.data).announce);
+    let is_known = |name: &String| {
+        announce.is_some() || expose.is_empty() || expose.iter().any(|it| it.name == *name)
+    };
+    let named = order.ports.iter().filter(|(name, _)| is_known(name));
+    let mapped = announce.iter().flat_map(|it| it.portmap.values());
+    let fixed = mapped.filter_map(|it| it.parse::<u16>().ok());
+    named.map(|(_, port)| *port).chain(fixed).collect()
 }
 
 impl ExposedTasks {
@@ -80,6 +107,10 @@ impl ExposedTasks {
         let mut new = ExposedTask {
             ports: order.runtime.expose.iter().filter_map(number).collect(),
             targets: order.runtime.job_targets(),
+            known_ports: known_ports(order),
+            closes_other_ports: order.runtime.closes_other_ports,
+            is_announced: JobData::parse(&order.data).announce.is_some(),
+            job: super::ports::job_of(order),
             role: order.role.clone(),
             uid: order.identity.uid,
             is_private: order.runtime.has_private_network(),
@@ -90,24 +121,26 @@ impl ExposedTasks {
         if order.runtime.temporary.is_some() {
             new.temporary_ports = super::ports::host_ports(order);
         }
-        let job = super::ports::job_of(order).map(|it| (task.clone(), it));
+        let job = new.job.clone().map(|it| (task.clone(), it));
         self.0.0.lock().jobs.extend(job);
         let has_ports =
             !new.ports.is_empty() || !new.temporary_ports.is_empty() || !new.targets.is_empty();
-        if new.is_private || new.has_own_image || has_ports {
+        if new.is_private || new.has_own_image || new.closes_other_ports || has_ports {
             self.change(|tasks| tasks.insert(task.clone(), new).is_none());
         }
     }
 
-    /// Closes the targets of `parent` for the task that runs its build, and waits until that is applied.
+    /// Closes the ports of `parent` for the task that runs its build, and waits until that is applied.
     pub(super) async fn add_build(&self, build: &TaskId, parent: &Order) {
         let new = ExposedTask {
             targets: parent.runtime.job_targets(),
+            closes_other_ports: parent.runtime.closes_other_ports,
             role: parent.role.clone(),
             uid: parent.identity.uid,
             ..ExposedTask::default()
         };
-        if !new.targets.is_empty() {
+        // The build of an image may be the first to use the IDs of its role.
+        if new.has_watched_sockets() || parent.runtime.image_process.is_some() {
             self.change(|tasks| tasks.insert(build.clone(), new).is_none());
             self.wait_until_applied().await;
         }
@@ -116,7 +149,7 @@ impl ExposedTasks {
     /// Records a process whose sockets, and those of its descendants, belong to a task.
     pub(crate) fn add_process(&self, task: &TaskId, process: (i32, u64)) {
         self.update(task, |it| {
-            if !it.targets.is_empty() && it.processes.insert(process) {
+            if it.has_watched_sockets() && it.processes.insert(process) {
                 it.processes.retain(|(pid, _)| proc::stat(*pid).is_some());
             }
         });
@@ -287,6 +320,15 @@ impl ExposedTasks {
         state.applied == Some(state.version)
     }
 
+    pub(crate) fn set_closes_ports(&self, closes_ports: bool) {
+        self.0.0.lock().closes_ports = closes_ports;
+    }
+
+    /// Whether the host closes the ports of this task that are not [known](known_ports).
+    pub(super) fn closes_other_ports(&self, order: &Order) -> bool {
+        order.runtime.closes_other_ports && self.0.0.lock().closes_ports
+    }
+
     /// `None` means that the supervisor has stopped, which ends all waits for it.
     pub(crate) fn set_applied(&self, version: Option<u64>) {
         self.0.0.lock().applied = version;
@@ -307,6 +349,7 @@ mod tests {
             is_public: false,
             check: None,
             uses_proxy_protocol: false,
+            users: Vec::new(),
             drain_secs: 0,
             target: None,
             is_http: false,

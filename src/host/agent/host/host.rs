@@ -292,6 +292,11 @@ impl TaskHost {
         self.shared.ports.clone()
     }
 
+    /// Returns the directory that holds the data directories, and the ID ranges of roles.
+    pub(crate) fn data_dir(&self) -> &Path {
+        &self.shared.config.data_dir
+    }
+
     /// Returns the tasks that the forwarder serves.
     pub(crate) fn exposed_tasks(&self) -> ExposedTasks {
         self.shared.exposed.clone()

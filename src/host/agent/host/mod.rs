@@ -91,6 +91,7 @@ pub(crate) use build_store::manifest::is_opaque;
 pub(crate) use build_store::order::platform;
 pub(crate) use builds::log_directories as build_log_directories;
 pub use config::HostConfig;
+pub(crate) use data_store::id_ranges::read as read_id_ranges;
 pub(crate) use directory::TaskDirectory;
 pub use disk_space::DiskSpaceMonitor;
 pub(crate) use error::with_causes;

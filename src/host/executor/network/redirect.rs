@@ -50,6 +50,8 @@ pub struct PrivateNetwork {
     /// Receives the task's connections to exposed ports, without blocking. The local address of a connection is the
     /// one that the task connected to.
     pub listener: TcpListener,
+    /// The task's role.
+    pub role: String,
     own_ports: BTreeSet<u16>,
     pub blocked: BlockedTraffic,
     /// The [variable rules](Self::variable_rules), if they are known.
@@ -93,6 +95,7 @@ impl PrivateNetwork {
         let mut new = Self {
             namespace,
             listener,
+            role: order.role.clone(),
             own_ports: order.ports.iter().map(|(_, port)| *port).collect(),
             blocked: order.runtime.blocked,
             installed: None,
@@ -163,6 +166,7 @@ impl PrivateNetwork {
         Ok(Self {
             namespace: copy(record.namespace)?.into(),
             listener: listener.into(),
+            role: order.role,
             own_ports: record.own_ports,
             blocked: order.runtime.blocked,
             installed: fs::read_to_string(&initial_rules).ok(),

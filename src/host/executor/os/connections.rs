@@ -86,6 +86,7 @@ fn search_proc(port: u16) -> Option<bool> {
 #[derive(Debug, PartialEq, Eq)]
 pub struct ListeningSocket {
     pub address: SocketAddr,
+    pub uid: u32,
     pub inode: u64,
 }
 
@@ -131,6 +132,7 @@ fn decode_listening(family: i32, message: &[u8]) -> Option<ListeningSocket> {
     };
     Some(ListeningSocket {
         address: SocketAddr::new(ip.to_canonical(), u16::from_be_bytes(field(message, 4)?)),
+        uid: u32::from_ne_bytes(field(message, 64)?),
         inode: u32::from_ne_bytes(field(message, 68)?).into(),
     })
 }
@@ -153,7 +155,7 @@ fn read_listening(path: &str) -> Vec<ListeningSocket> {
 fn parse_listening(line: &str) -> Option<ListeningSocket> {
     const LISTEN: &str = "0A";
     let fields = Vec::from_iter(line.split_ascii_whitespace());
-    let [_, local, _, LISTEN, _, _, _, _, _, inode, ..] = fields[..] else {
+    let [_, local, _, LISTEN, _, _, _, uid, _, inode, ..] = fields[..] else {
         return None;
     };
     let (hex, port) = local.split_once(':')?;
@@ -169,6 +171,7 @@ fn parse_listening(line: &str) -> Option<ListeningSocket> {
     };
     Some(ListeningSocket {
         address: SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?),
+        uid: uid.parse().ok()?,
         inode: inode.parse().ok()?,
     })
 }
@@ -225,7 +228,12 @@ mod tests {
                 let mut address = listener.local_addr().unwrap();
                 address.set_ip(address.ip().to_canonical());
                 let inode = rustix::fs::fstat(listener).unwrap().st_ino;
-                let expected = ListeningSocket { address, inode };
+                let uid = rustix::process::geteuid().as_raw();
+                let expected = ListeningSocket {
+                    address,
+                    uid,
+                    inode,
+                };
                 assert!(from_kernel.contains(&expected), "{expected:?}");
                 assert!(from_proc.contains(&expected), "{expected:?}");
             }

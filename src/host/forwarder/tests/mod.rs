@@ -32,6 +32,7 @@ pub(crate) fn key(byte: u8) -> SecretValue {
 
 pub(crate) fn route(port: u16, is_http: bool, backends: Vec<Backend>) -> Route {
     Route {
+        clients: None,
         port,
         is_http,
         backends,

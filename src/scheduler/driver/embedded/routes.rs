@@ -90,6 +90,7 @@ mod tests {
                 is_public: false,
                 check: None,
                 uses_proxy_protocol: false,
+                users: Vec::new(),
                 drain_secs: 0,
                 target: None,
                 is_http: false,
@@ -101,6 +102,7 @@ mod tests {
             is_http: false,
             is_watched: false,
             domains: Default::default(),
+            task_ports: Vec::new(),
         }];
         let mut routing = Routing {
             table: Some(Arc::new(RouteTable {

@@ -96,11 +96,12 @@ impl Engine {
         self.add_links(&mut by_port);
         let closes_task_ports = self.context.options.closes_task_ports;
         let mut hosts = Vec::new();
-        if !by_port.is_empty() {
+        if closes_task_ports || !by_port.is_empty() {
             hosts = self.cluster_hosts();
         }
         if closes_task_ports {
             self.add_peers(&mut by_port);
+            add_task_ports(&mut by_port, &self.committed);
         }
         self.leader.routes.is_stale = false;
         self.leader.routes.provisional =
@@ -186,6 +187,24 @@ impl Engine {
         }
         for route in by_port.values_mut() {
             route.peers.extend_from_slice(&unlinked);
+        }
+    }
+}
+
+/// Omits a target that is not the exposed port: no host reaches it, and another program may listen there.
+fn add_task_ports(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
+    for task in tables.exposed_tasks() {
+        let runtime = &task.config.runtime;
+        if runtime.has_private_network() {
+            continue;
+        }
+        for exposed in runtime.expose.iter().filter(|it| it.is_restricted()) {
+            if exposed.target.is_none_or(|it| it == exposed.port)
+                && let Some(route) = by_port.get_mut(&exposed.port)
+                && let (Some(agent), Some(port)) = (&task.agent, task.ports.get(&exposed.name))
+            {
+                route.task_ports.push((agent.clone(), *port));
+            }
         }
     }
 }
@@ -441,6 +460,7 @@ fn route_of<'a>(
         is_http: exposed.is_http,
         is_watched: false,
         domains: BTreeSet::new(),
+        task_ports: Vec::new(),
     });
     if route.job == config.job && config.runtime.domain_port() == Some(exposed.port) {
         route.domains.extend(config.runtime.domains.iter().cloned());

@@ -21,6 +21,7 @@ fn exposing(number: i64, ports: &[u16]) -> TaskConfig {
         is_public: false,
         check: None,
         uses_proxy_protocol: false,
+        users: Vec::new(),
         drain_secs: 0,
         target: None,
         is_http: false,

@@ -21,6 +21,7 @@ pub(super) fn exposed(port: u16, priority: i32) -> TaskConfig {
             is_public: false,
             check: None,
             uses_proxy_protocol: false,
+            users: Vec::new(),
             drain_secs: 10,
             target: None,
             is_http: false,
@@ -208,6 +209,9 @@ fn closed_ports_admit_agents_without_links_and_the_members_of_a_job() {
         (peers(0), peers(1)),
         (vec!["a", "unlinked"], vec!["unlinked"])
     );
+    // Another program may listen on the second job's target.
+    let task_ports = Vec::from_iter(table.routes.iter().map(|it| it.task_ports.clone()));
+    assert_eq!(task_ports, [vec![(AgentId::new("a"), 2380)], vec![]]);
 }
 
 #[test]

@@ -8,11 +8,13 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Returns the canonical form of a configuration: without owner, restart ID and file times, and with normalized JSON.
+/// Returns the canonical form of a configuration: without owner, restart ID, file times and the closing of other ports,
+/// and with normalized JSON.
 fn canonical(config: &TaskConfig) -> TaskConfig {
     let mut config = config.clone();
     config.owner = None;
     config.restart_id = 0;
+    config.runtime.closes_other_ports = false;
     for bundle in &mut config.runtime.files {
         bundle.modified_secs = 0;
     }

@@ -84,6 +84,7 @@ mod tests {
             is_public: false,
             check: None,
             uses_proxy_protocol: false,
+            users: Vec::new(),
             drain_secs: 0,
             target,
             is_http: false,

@@ -4,8 +4,8 @@ use super::{Invalid, Rules, image_process, reject};
 use crate::temporary::EXECUTOR;
 use aurora_model::job_data::JobData;
 use aurora_model::{
-    Bundle, Constraint, ConstraintKind, Container, PartitionPolicy, RuntimeConfig, SlaPolicy,
-    TaskConfig, edge, is_identifier, workdir,
+    Bundle, Constraint, ConstraintKind, Container, ExposedPort, PartitionPolicy, RuntimeConfig,
+    SlaPolicy, TaskConfig, edge, is_identifier, workdir,
 };
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,6 +18,8 @@ const ENV_BYTES_MAX: usize = 256 << 10;
 /// Applies to each of `files`, `data` and `expose`.
 pub(super) const ITEMS_MAX: usize = 64;
 const DOMAINS_MAX: usize = 100;
+/// With the longest names, they still fit into one message to the forwarder.
+const EXPOSE_USERS_MAX: usize = 32;
 const DATA_NAME_MAX: usize = 64;
 pub(super) const PATH_BYTES_MAX: usize = 1_024;
 /// The whole stop sequence must fit into the default `-transient_task_state_timeout`.
@@ -454,6 +456,7 @@ fn check_expose(config: &TaskConfig) -> Result<(), Invalid> {
         if exposed.target == Some(0) {
             return reject(format!("The target of Expose {name} must be 1 to 65535."));
         }
+        check_users(exposed)?;
         if exposed.drain_secs > DRAIN_SECS_MAX {
             return reject(format!(
                 "drain_secs of Expose {name} must be at most {DRAIN_SECS_MAX}."
@@ -484,6 +487,26 @@ fn check_expose(config: &TaskConfig) -> Result<(), Invalid> {
         }
     }
     check_unique("Expose port", expose.iter().map(|it| it.port))
+}
+
+fn check_users(exposed: &ExposedPort) -> Result<(), Invalid> {
+    let name = quoted(&exposed.name);
+    let what = format!("users of Expose {name}");
+    check_count(&what, exposed.users.len(), EXPOSE_USERS_MAX)?;
+    if let Some(user) = exposed.users.iter().find(|it| !is_identifier(it)) {
+        return reject(format!(
+            "{} in the {what} is not the name or the number of a user. List each user by itself, as in \
+             users=['shop', 'www-data'].",
+            quoted(user)
+        ));
+    }
+    if !exposed.users.is_empty() && !exposed.is_restricted() {
+        return reject(format!(
+            "Expose {name} cannot have users, because every user can connect to a port that is public or speaks \
+             HTTP. Remove users, or set http=False and remove check and public."
+        ));
+    }
+    Ok(())
 }
 
 fn is_request_path(path: &str) -> bool {
@@ -519,7 +542,7 @@ pub(super) fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use aurora_model::{DataDirectory, ExecutorConfig, ExposedPort, JobKey, SecretRef};
+    use aurora_model::{DataDirectory, ExecutorConfig, JobKey, SecretRef};
 
     type Change = fn(&mut RuntimeConfig);
 
@@ -558,6 +581,7 @@ mod tests {
                 is_public: true,
                 check: Some("/up?deep=1".into()),
                 uses_proxy_protocol: false,
+                users: Vec::new(),
                 drain_secs: DRAIN_SECS_MAX,
                 target: None,
                 is_http: false,
@@ -616,6 +640,28 @@ mod tests {
         task.runtime.burst.disk = true;
         assert!(rules.populate_runtime(&mut task).is_err());
         assert!(Rules::default().populate_runtime(&mut task).is_ok());
+    }
+
+    #[test]
+    fn only_a_restricted_port_has_users() {
+        let with_users = |users: &[&str], is_public, is_http| {
+            validate(false, |it| {
+                let exposed = &mut it.runtime.expose[0];
+                exposed.users = users.iter().map(|it| (*it).to_owned()).collect();
+                (exposed.check, exposed.is_public, exposed.is_http) = (None, is_public, is_http);
+            })
+        };
+        assert!(with_users(&["www-data", "999"], false, false).is_ok());
+        for (users, is_public, is_http, expected) in [
+            (&["shop"][..], true, false, "cannot have users"),
+            (&["shop"], false, true, "cannot have users"),
+            (&["shop, blog"], false, false, "each user by itself"),
+            (&["*"], false, false, "not the name"),
+            (&["shop"; 33], false, false, "the limit is 32"),
+        ] {
+            let message = with_users(users, is_public, is_http).unwrap_err();
+            assert!(message.contains(expected), "{message}");
+        }
     }
 
     #[test]

@@ -153,6 +153,7 @@ thrift_struct! {
         6 drain_secs "drainSecs": plain i32,
         7 target "target": opt i32,
         8 is_http "isHttp": opt bool,
+        9 users "users": list String,
     }
 }
 

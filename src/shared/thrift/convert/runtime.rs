@@ -54,6 +54,7 @@ pub fn runtime_config(wire: Option<&api::RuntimeConfig>) -> Converted<model::Run
         }),
         blocked: model::BlockedTraffic { host, link_local },
         rebuild_id: wire.rebuild_id.unwrap_or(0).cast_unsigned(),
+        closes_other_ports: false,
         named_secrets: named_secrets.collect::<Converted<_>>()?,
         secret_files: secret_files.collect::<Converted<_>>()?,
         temporary: wire.temporary.as_ref().map(|it| model::Temporary {
@@ -80,6 +81,7 @@ fn exposed_port(wire: &api::ExposedPort) -> Converted<model::ExposedPort> {
         port: number(wire.port, "Expose port")?,
         is_public: wire.is_public,
         is_http: wire.is_http == Some(true),
+        users: wire.users.clone(),
         check: wire.check.clone(),
         uses_proxy_protocol: wire.uses_proxy_protocol,
         drain_secs: number(wire.drain_secs, "Expose drain_secs")?,
@@ -194,6 +196,7 @@ pub fn runtime_config_to_wire(config: &model::RuntimeConfig) -> Option<api::Runt
         drain_secs: it.drain_secs.cast_signed(),
         target: it.target.map(i32::from),
         is_http: it.is_http.then_some(true),
+        users: it.users.clone(),
     });
     let image_process = config.image_process.as_ref().map(|it| api::ImageProcess {
         has_entrypoint: it.entrypoint.is_some(),

@@ -1,4 +1,4 @@
-//! Finds the task ports that other machines can reach although they are not public.
+//! Finds the ports that other machines or other users can reach although they should not.
 
 use super::Finding;
 use super::cluster::list;
@@ -6,6 +6,8 @@ use aurora_engine::view::View;
 use aurora_model::{JobKey, ProblemKind, ScheduleStatus};
 use aurora_storage::Tables;
 use std::collections::BTreeMap;
+
+const HOST_REMEDY: &str = "Run that host's agent as root, with the package nftables";
 
 /// Returns at most one finding per job. This visits every exposed task, unless all hosts close their ports.
 pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
@@ -40,10 +42,7 @@ pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
                     "this cluster does not close task ports",
                     "Run 'sudo aurora setting set close_task_ports true', or use a firewall",
                 ),
-                Some(it) => (
-                    it.reason.as_str(),
-                    "Run that host's agent as root, with the package nftables",
-                ),
+                Some(it) => (it.reason.as_str(), HOST_REMEDY),
                 None => continue,
             };
             let (ports, _) = found
@@ -60,5 +59,41 @@ pub(crate) fn open_ports(tables: &Tables, view: &View) -> Vec<Finding> {
         Finding::of_job(ProblemKind::PortOpen, job, &summary, format!("{remedy}."))
             .with_detail(Some(cause))
     };
-    found.into_iter().map(finding).collect()
+    let mut unrestricted = unrestricted_ports(tables, view);
+    unrestricted.retain(|job, _| !found.contains_key(job));
+    let findings = found.into_iter().map(finding);
+    findings.chain(unrestricted.into_values()).collect()
+}
+
+/// A restricted port is on every host, and each has to check its own users.
+fn unrestricted_ports<'a>(tables: &'a Tables, view: &View) -> BTreeMap<&'a JobKey, Finding> {
+    let mut found = BTreeMap::new();
+    for (agent, failures) in &view.open_ports {
+        let host = view.agents.iter().find(|it| it.agent == *agent);
+        let host = host.map_or(agent.as_str(), |it| &it.host);
+        for task in tables.exposed_tasks() {
+            let (job, expose) = (task.job(), &task.config.runtime.expose);
+            let is_restricted = |port| {
+                expose
+                    .iter()
+                    .any(|it| it.port == port && it.is_restricted())
+            };
+            if let Some(failure) = failures.iter().find(|it| is_restricted(it.port)) {
+                found.entry(job).or_insert_with(|| {
+                    let summary = format!(
+                        "{job} is open to other users at port {} on {host}",
+                        failure.port
+                    );
+                    Finding::of_job(
+                        ProblemKind::PortOpen,
+                        job,
+                        &summary,
+                        format!("{HOST_REMEDY}."),
+                    )
+                    .with_detail(Some(failure.reason.as_str()))
+                });
+            }
+        }
+    }
+    found
 }

@@ -94,3 +94,25 @@ fn only_new_image_jobs_of_a_new_installation_default_to_a_private_network() {
     let rejected = validate::job(&Rules::default(), &plain).unwrap_err();
     assert!(rejected.message.contains("requires an image"), "{rejected}");
 }
+
+#[test]
+fn isolated_job_closes_its_other_ports_once_that_can_be_stored() {
+    let validated = |level, is_isolated: bool| {
+        let mut job = image("web", None);
+        let task = job.task_config.as_mut().unwrap();
+        task.container = None;
+        let data = r#"{"task": {"processes": [{"name": "a", "cmdline": "b"}]}}"#;
+        task.executor_config.as_mut().unwrap().data = Some(data.to_owned());
+        task.runtime.as_mut().unwrap().isolation = is_isolated.then(Default::default);
+        let mut tables = Tables::default();
+        tables.set_level(level);
+        let (api, _) = services(tables, View::default(), Ok(Reply::invalid("")));
+        api.validate_job(&job).unwrap().task
+    };
+    let (old, new) = (validated(9, true), validated(10, true));
+    assert!(new.runtime.closes_other_ports);
+    assert!(!old.runtime.closes_other_ports);
+    assert!(!validated(10, false).runtime.closes_other_ports);
+    // An unchanged file restarts no service, and repeats no batch job.
+    assert!(aurora_policy::update::is_same_config(&old, &new));
+}

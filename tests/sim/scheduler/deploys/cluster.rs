@@ -104,6 +104,7 @@ fn service(has_data: bool) -> TaskConfig {
         is_public: false,
         check: None,
         uses_proxy_protocol: false,
+        users: Vec::new(),
         drain_secs: 0,
         target: None,
         is_http: false,

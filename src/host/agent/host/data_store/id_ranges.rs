@@ -101,7 +101,8 @@ fn parse_assignment(line: &str, earlier: &[(String, IdRange)]) -> Option<(String
     Some((role.to_owned(), IdRange { first }))
 }
 
-fn read(data_dir: &Path) -> io::Result<Vec<(String, IdRange)>> {
+/// Returns each role that has a range, with that range.
+pub(crate) fn read(data_dir: &Path) -> io::Result<Vec<(String, IdRange)>> {
     let text = fs::read_to_string(data_dir.join(FILE)).missing_ok()?;
     let mut all: Vec<(String, IdRange)> = Vec::new();
     for line in text.unwrap_or_default().lines().filter(|it| !it.is_empty()) {

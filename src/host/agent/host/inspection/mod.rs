@@ -140,7 +140,7 @@ fn inspect_task(
         conflict_count,
         ephemeral_paths: all.into_iter().take(PATHS_PER_TASK).collect(),
         written_while_serving: written_after_startup.filter(|it| it.len() <= PATH_BYTES_MAX),
-        undeclared_ports: open_ports::find_undeclared_ports(pids, &order),
+        undeclared_ports: open_ports::find_undeclared_ports(pids, &order, &shared.exposed),
         replaced_library: replaced_library.filter(|it| it.len() <= PATH_BYTES_MAX),
         is_incomplete,
         missing_path: missing_path.filter(|it| it.len() <= PATH_BYTES_MAX),

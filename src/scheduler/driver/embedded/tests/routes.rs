@@ -13,6 +13,7 @@ fn table(port: u16) -> Arc<RouteTable> {
             is_public: false,
             check: None,
             uses_proxy_protocol: false,
+            users: Vec::new(),
             drain_secs: 0,
             target: None,
             is_http: false,
@@ -24,6 +25,7 @@ fn table(port: u16) -> Arc<RouteTable> {
         is_http: false,
         is_watched: false,
         domains: Default::default(),
+        task_ports: Vec::new(),
     }];
     Arc::new(RouteTable {
         routes,

@@ -31,6 +31,7 @@ fn runtime() -> RuntimeConfig {
             is_public: true,
             check: Some("/ready".into()),
             uses_proxy_protocol: true,
+            users: Vec::new(),
             drain_secs: 30,
             target: None,
             is_http: false,

@@ -66,6 +66,7 @@ fn image_ops() -> Vec<Op> {
         is_public: false,
         check: None,
         uses_proxy_protocol: false,
+        users: Vec::new(),
         drain_secs: 10,
         target: Some(80),
         is_http: false,

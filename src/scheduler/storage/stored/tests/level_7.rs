@@ -96,6 +96,7 @@ fn switch() -> Vec<Op> {
                 is_public: false,
                 check: None,
                 uses_proxy_protocol: false,
+                users: Vec::new(),
                 drain_secs: 10,
                 target: None,
                 is_http: true,

@@ -1,5 +1,6 @@
 //! Record encoding: round trips, the frozen format, and corruption.
 
+mod closed_ports;
 mod cluster_backup;
 mod level_3;
 mod level_4;

@@ -51,6 +51,7 @@ pub(super) fn exposed(port: u16) -> ExposedPort {
         is_public: false,
         check: None,
         uses_proxy_protocol: false,
+        users: Vec::new(),
         drain_secs: 10,
         target: None,
         is_http: true,
