@@ -238,7 +238,7 @@ def crons(ask):
     ask.step("scheduleCronJob", "a bad task", description=cron(tier="gold"))
     ask.step("scheduleCronJob", "no schedule", description=cron(cronSchedule=None))
     ask.step("scheduleCronJob", "an empty schedule", description=cron(cronSchedule=""))
-    for case, text in [("a seventh day", "* * * * 7"), ("both days", "0 0 1 * 1"), ("words", "daily")]:
+    for case, text in [("an eighth day", "* * * * 8"), ("no such day", "0 0 30 2 *"), ("words", "daily")]:
         ask.step("scheduleCronJob", case, description=cron(cronSchedule=text))
     overlap = cron(cronCollisionPolicy=RUN_OVERLAP)
     ask.step("scheduleCronJob", "with overlap", description=overlap)

@@ -99,7 +99,7 @@ pub struct JobConfiguration {
     pub key: JobKey,
     /// The submitting user, if the client provided one.
     pub owner: Option<String>,
-    /// A five-field cron schedule, for cron jobs only.
+    /// The cron schedule as it was submitted, for cron jobs only.
     pub cron_schedule: Option<String>,
     /// The policy for runs that collide.
     pub cron_collision_policy: CronCollisionPolicy,

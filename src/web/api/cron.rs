@@ -25,7 +25,7 @@ impl Api {
         self.check_exposed_ports(&job.task)?;
         // The engine rejects an empty schedule with upstream's message.
         if let Some(text) = job.cron_schedule.as_deref().filter(|text| !text.is_empty())
-            && let Err(error) = Schedule::parse_new(text)
+            && let Err(error) = Schedule::parse(text)
         {
             return Err(respond::invalid(error.explained()));
         }

@@ -116,7 +116,7 @@ impl Api {
         self.check_exposed_ports(&job.task)?;
         let user = UNSECURE.to_owned();
         if let Some(schedule) = &job.cron_schedule {
-            Schedule::parse_new(schedule).map_err(|error| respond::invalid(error.explained()))?;
+            Schedule::parse(schedule).map_err(|error| respond::invalid(error.explained()))?;
             let replace = false;
             return Ok(Command::ScheduleCronJob { job, replace, user });
         }

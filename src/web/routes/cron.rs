@@ -49,10 +49,11 @@ fn key(text: &str) -> Option<JobKey> {
     JobKey::new(role, environment, name).ok()
 }
 
-/// Returns the normalized schedule, or the original string if it cannot be parsed.
+/// Returns the normalized schedule, or the original string if it has no such form.
 fn normalized_schedule(cron: &CronJob) -> String {
     let given = cron.job.cron_schedule.clone().unwrap_or_default();
-    Schedule::parse(&given).map_or(given, |schedule| schedule.to_string())
+    let schedule = Schedule::parse(&given).ok();
+    schedule.and_then(|it| it.canonical()).unwrap_or(given)
 }
 
 fn job(cron: &CronJob, now: Timestamp) -> Value {

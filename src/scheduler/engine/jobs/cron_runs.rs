@@ -293,6 +293,10 @@ pub(crate) fn schedule(
         return Err(Reply::invalid(message));
     }
     let schedule = Schedule::parse(text).map_err(|error| Reply::invalid(error.to_string()))?;
+    let level = Schedule::required_level(text);
+    if let Some(rejection) = step.context.reject_above_level("This cron schedule", level) {
+        return Err(rejection);
+    }
     let default = step.context.options.cron_catch_up;
     if let Err(error) = catch_up_window(&job.task, default) {
         return Err(Reply::invalid(format!("Metadata {CATCH_UP_KEY}: {error}")));

@@ -334,7 +334,7 @@ fn cron_jobs_that_upstream_rejects_are_rejected() {
     for (command, message) in [
         (replace("* * * * *"), "No cron job found for role/prod/j."),
         (job(""), "Job role/prod/j has an empty cron schedule."),
-        (job("@daily"), "Invalid cron schedule: @daily"),
+        (job("@reboot"), "Invalid cron schedule: @reboot"),
         (
             schedule(cron_config("j", |_| ()), "* * * * *", Policy::RunOverlap, 1),
             "The RUN_OVERLAP collision policy has been removed (AURORA-38).",

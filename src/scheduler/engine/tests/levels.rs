@@ -117,6 +117,26 @@ fn backup_above_feature_level_is_rejected_with_remedy() {
 }
 
 #[test]
+fn schedule_that_level_9_cannot_read_is_stored_only_above_it() {
+    let mut world = World::new(4);
+    let mut submit = |level, text| {
+        world.engine.set_level(level);
+        let config = cron_config("j", |_| ());
+        let command = schedule(config, text, CronCollisionPolicy::CancelNew, 1);
+        let token = world.command(None, &command);
+        world.run_until_idle();
+        let reply = world.replies.remove(&token).unwrap().unwrap();
+        let cron = world.tables().cron_job(&key("j")).cloned();
+        (reply, cron.unwrap().job.cron_schedule.clone().unwrap())
+    };
+    assert_eq!(submit(9, "0 0 * * 0").1, "0 0 * * 0");
+    let (reply, stored) = submit(9, "0 0 * * 7");
+    assert!(reply.messages[0].contains("raise-level"), "{reply:?}");
+    assert_eq!(stored, "0 0 * * 0");
+    assert_eq!(submit(10, "0 0 * * 7").1, "0 0 * * 7");
+}
+
+#[test]
 fn file_times_increase_within_a_second() {
     let mut world = World::new(1);
     let start = world.now.wall;

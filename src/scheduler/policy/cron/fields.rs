@@ -1,4 +1,4 @@
-//! Parser for schedule fields. Its errors explain how to adapt crontab lines.
+//! Parser for schedule fields.
 
 use super::schedule::Field;
 
@@ -7,6 +7,8 @@ pub(super) struct Kind {
     name: &'static str,
     low: u8,
     high: u8,
+    /// Whether `high + 1` is another number for `low`, as 7 is for Sunday.
+    wraps: bool,
     /// Symbolic names of the values, starting at `low`.
     names: &'static [&'static str],
 }
@@ -22,43 +24,60 @@ pub(super) const MONTH: Kind = Kind {
 };
 pub(super) const WEEKDAY: Kind = Kind {
     names: &["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"],
+    wraps: true,
     ..Kind::numbered("day of week", 0, 6)
 };
 
-/// The schedule aliases of other cron implementations, and their expansions.
-const NAMED: [(&str, &str); 8] = [
-    ("@annually", "0 0 1 1 *"),
-    ("@daily", "0 0 * * *"),
-    ("@every_minute", "* * * * *"),
+/// The aliases of crontab(5), and their expansions.
+const ALIASES: [(&str, &str); 7] = [
     ("@hourly", "0 * * * *"),
+    ("@daily", "0 0 * * *"),
     ("@midnight", "0 0 * * *"),
-    ("@monthly", "0 0 1 * *"),
     ("@weekly", "0 0 * * 0"),
+    ("@monthly", "0 0 1 * *"),
     ("@yearly", "0 0 1 1 *"),
+    ("@annually", "0 0 1 1 *"),
 ];
+
+/// The syntax that a schedule needs. That of crontab(5) includes upstream's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Syntax {
+    Upstream,
+    Crontab,
+}
+
+/// Returns the five fields that an alias stands for, or `text` without surrounding whitespace.
+pub(super) fn expand(text: &str) -> Result<&str, String> {
+    let text = text.trim();
+    let Some(first) = text
+        .split_whitespace()
+        .next()
+        .filter(|it| it.starts_with('@'))
+    else {
+        return Ok(text);
+    };
+    match ALIASES.iter().find(|(name, _)| *name == first) {
+        Some((_, expansion)) if first == text => Ok(expansion),
+        Some(_) => Err(format!("write only {first}, without a user or command")),
+        None if first == "@reboot" => Err(
+            "a schedule cannot follow a reboot; write a Service without cron_schedule, which starts after each boot"
+                .to_owned(),
+        ),
+        None => Err(format!(
+            "the aliases are {}; every 5 minutes is */5 * * * *",
+            ALIASES.map(|it| it.0).join(", ")
+        )),
+    }
+}
 
 /// Splits a schedule into its five fields.
 pub(super) fn split(text: &str) -> Result<[&str; 5], String> {
-    let mut words = text.split_whitespace();
-    let first = words.next().unwrap_or_default();
-    if first.starts_with('@') {
-        let named = NAMED.iter().find(|(name, _)| *name == first);
-        return Err(match named {
-            Some((_, expansion)) => format!("use {expansion}"),
-            None if first == "@reboot" => {
-                "schedule aliases are not supported; a Service without a schedule starts at boot"
-                    .to_owned()
-            }
-            None => "schedule aliases are not supported; every 5 minutes is */5 * * * *".to_owned(),
-        });
-    }
     const FIVE: &str = "minute, hour, day of month, month and day of week";
-    let mut field = || words.next().unwrap_or_default();
-    let found = [first, field(), field(), field(), field()];
+    let mut words = text.split_whitespace();
+    let found = [(); 5].map(|()| words.next().unwrap_or_default());
     let count = found.iter().filter(|field| !field.is_empty()).count() + words.count();
     match count {
-        5 if text.trim() == text => Ok(found),
-        5 => Err("leading or trailing whitespace is not allowed".to_owned()),
+        5 => Ok(found),
         0..5 => Err(format!(
             "expected five fields ({FIVE}), found {count}; daily at 3:00 is 0 3 * * *"
         )),
@@ -74,17 +93,24 @@ impl Kind {
             name,
             low,
             high,
+            wraps: false,
             names: &[],
         }
     }
 
-    /// Parses a field, which is a comma-separated list.
-    pub(super) fn read(&self, text: &str) -> Result<Field, String> {
+    /// The highest number that may be written.
+    fn limit(&self) -> u8 {
+        self.high + u8::from(self.wraps)
+    }
+
+    /// Parses a field, which is a comma-separated list. Raises `syntax` to what the field needs.
+    pub(super) fn read(&self, text: &str, syntax: &mut Syntax) -> Result<Field, String> {
         let mut field = Field::none(self.low, self.high);
         // COMPAT: upstream ignores empty list elements, and rejects a list that has no others.
         for part in text.split(',').filter(|part| !part.is_empty()) {
-            let numbers = self.element(&part.to_ascii_uppercase());
-            field.add(numbers.map_err(|reason| format!("{}: {reason}", self.name))?);
+            let numbers = self.element(&part.to_ascii_uppercase(), syntax);
+            let numbers = numbers.map_err(|reason| format!("{}: {reason}", self.name))?;
+            field.add(numbers.map(|it| if it > self.high { self.low } else { it }));
         }
         if field.is_empty() {
             Err(format!("{}: {text} is an empty list", self.name))
@@ -93,19 +119,28 @@ impl Kind {
         }
     }
 
-    /// Parses one list element into the values that it matches.
-    fn element(&self, part: &str) -> Result<impl Iterator<Item = u8> + use<>, String> {
+    /// Parses one list element into the numbers that it matches.
+    fn element(
+        &self,
+        part: &str,
+        syntax: &mut Syntax,
+    ) -> Result<impl Iterator<Item = u8> + use<>, String> {
+        if part.contains('~') {
+            return Err(format!(
+                "{part} asks for a random value, which would differ between schedulers; choose one"
+            ));
+        }
         let (range, step) = match part.split_once('/') {
             Some((range, step)) => (range, Some(step)),
             None => (part, None),
         };
-        let (first, last) = match range.split_once('-') {
+        let (first, mut last) = match range.split_once('-') {
             _ if range == "*" => (self.low, self.high),
             Some((first, last)) => (self.number(first, part)?, self.number(last, part)?),
             None => {
                 let number = self.number(range, part)?;
                 if step.is_some() {
-                    let last = self.high;
+                    let last = self.limit();
                     return Err(format!(
                         "{part} has a step but no range; use the range {number}-{last}"
                     ));
@@ -113,11 +148,18 @@ impl Kind {
                 (number, number)
             }
         };
+        // In SAT-SUN, Sunday is 7.
+        if self.wraps && first > last && last == self.low {
+            last = self.limit();
+        }
         if first > last {
-            let (low, high) = (self.low, self.high);
+            let (low, high) = (self.low, self.limit());
             return Err(format!(
                 "{range} is a descending range; use {first}-{high},{low}-{last}"
             ));
+        }
+        if last > self.high {
+            *syntax = Syntax::Crontab;
         }
         let Some(step) = step else {
             return Ok((first..=last).step_by(1));
@@ -126,26 +168,11 @@ impl Kind {
         let step = step
             .filter(|step| *step > 0)
             .ok_or_else(|| format!("the step of {part} must be a positive integer"))?;
-        // COMPAT: upstream's bound for ranges.
+        // Upstream wants the step of a range to be smaller than its end.
         if step >= usize::from(last) && range != "*" {
-            return Err(format!("the step of {part} must be smaller than {last}"));
+            *syntax = Syntax::Crontab;
         }
         Ok((first..=last).step_by(step))
-    }
-
-    /// Explains why a valid field is misleading, if it is. A step larger than the whole range is never taken, so `*/90`
-    /// in the minute field runs every hour.
-    pub(super) fn step_error(&self, text: &str) -> Option<String> {
-        let count = u32::from(self.high - self.low) + 1;
-        let too_long = |part: &&str| {
-            let step = part.strip_prefix("*/").and_then(digits);
-            step.is_some_and(|step| step > count)
-        };
-        let part = text.split(',').find(too_long)?;
-        let (name, low, high) = (self.name, self.low, self.high);
-        Some(format!(
-            "{name}: {part} would only match {low}, because steps apply within {low} to {high}"
-        ))
     }
 
     fn number(&self, text: &str, part: &str) -> Result<u8, String> {
@@ -155,18 +182,14 @@ impl Kind {
             Some(index) => Some(index + self.low),
             None => digits(text).and_then(|number| u8::try_from(number).ok()),
         };
-        let within = number.filter(|number| (self.low..=self.high).contains(number));
+        let (low, high) = (self.low, self.limit());
+        let within = number.filter(|number| (low..=high).contains(number));
         within.ok_or_else(|| {
             let names = match self.names {
                 [first, .., last] => format!(" or {first}-{last}"),
                 _ => String::new(),
             };
-            let (low, high) = (self.low, self.high);
-            let sunday = match number {
-                Some(7) if high == 6 => "; Sunday is 0",
-                _ => "",
-            };
-            format!("{part} is neither * nor within {low}-{high}{names}{sunday}")
+            format!("{part} is neither * nor within {low}-{high}{names}")
         })
     }
 }

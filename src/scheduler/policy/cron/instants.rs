@@ -7,8 +7,8 @@ use jiff::civil::{DateTime, Time};
 use jiff::tz::Offset;
 use jiff::{SignedDuration, Timestamp as Moment};
 
-/// The search horizon. Leap days are at most eight years apart.
-const HORIZON: SignedDuration = SignedDuration::from_hours(24 * 366 * 9);
+/// The search horizon. Leap days on the same weekday are at most 40 years apart.
+const HORIZON: SignedDuration = SignedDuration::from_hours(24 * 366 * 41);
 
 /// How far back to search for offset transitions. No transition shifts the clock by more than a day.
 ///

@@ -2,7 +2,9 @@
 //!
 //! # Syntax
 //!
-//! Exactly upstream's five fields: see [`Schedule`]. Either day-of-month or day-of-week must be a wildcard.
+//! That of crontab(5), without `@reboot`: see [`Schedule`]. A day must match both day fields if one of them begins
+//! with `*`, and otherwise either. A schedule that upstream accepts keeps upstream's meaning, in which a day
+//! matches both.
 //!
 //! # Daylight saving time
 //!
@@ -29,8 +31,8 @@
 //!
 //! # Why not an existing crate
 //!
-//! The available crates accept larger dialects, so a custom parser would still be needed to restrict them, and they
-//! have their own rules for daylight saving time. The tests use `croner` and `chrono-tz` as oracles.
+//! The available crates keep neither upstream's meaning of the day fields nor our rules for daylight saving time. The
+//! tests use `croner` and `chrono-tz` as oracles.
 
 mod collide;
 mod due;

@@ -1,15 +1,13 @@
-//! Cron schedules in upstream's syntax.
+//! Cron schedules in the syntax of upstream and of crontab(5).
 
-use super::fields::{self, DAY, HOUR, MINUTE, MONTH, WEEKDAY};
+use super::fields::{self, DAY, HOUR, MINUTE, MONTH, Syntax, WEEKDAY};
 use std::fmt;
 use thiserror::Error;
 
 /// A schedule: minute, hour, day of month, month, day of week.
 ///
-/// Exactly five whitespace-separated fields, with no leading or trailing whitespace. A field is a comma-separated list
-/// of `*`, `N`, `A-B`, `*/S` and `A-B/S`. Months and weekdays may be given by their first three letters. Sunday is 0,
-/// never 7. A step must be smaller than the end of its range, and at least one of the two day fields must be a
-/// wildcard. `Display` prints the canonical form, which the `/cron` page shows.
+/// Five whitespace-separated fields, or an alias such as `@daily`. A field is a comma-separated list of `*`, `N`,
+/// `A-B`, `*/S` and `A-B/S`. Months and weekdays may be given by their first three letters. Sunday is 0 or 7.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
     minutes: Field,
@@ -17,6 +15,8 @@ pub struct Schedule {
     days: Field,
     months: Field,
     weekdays: Field,
+    /// Whether a day must match only one of the two day fields.
+    is_either_day: bool,
 }
 
 /// An invalid schedule, or one that would never run.
@@ -58,6 +58,9 @@ const MONTH_DAYS_MAX: [u8; 12] = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31
 /// Maximum length of a schedule. Large enough to list every value of every field several times.
 const MAX_LENGTH: usize = 4_096;
 
+/// The feature level from which every scheduler reads the schedules that upstream rejects.
+const CRONTAB_LEVEL: u32 = 10;
+
 impl Schedule {
     /// Parses a schedule.
     ///
@@ -65,53 +68,75 @@ impl Schedule {
     ///
     /// Fails on invalid syntax, or if the schedule never matches, such as February 30.
     pub fn parse(text: &str) -> Result<Self, ScheduleError> {
-        Self::read(text).map_err(|reason| ScheduleError::new(text, reason))
+        let (schedule, _) = Self::read(text).map_err(|reason| ScheduleError::new(text, reason))?;
+        Ok(schedule)
     }
 
-    /// Parses the schedule of a new request. Stored schedules use [`Schedule::parse`], so that a schedule that was once
-    /// accepted keeps running.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`Schedule::parse`], and also on steps that exceed their field's range.
-    pub fn parse_new(text: &str) -> Result<Self, ScheduleError> {
-        let schedule = Self::parse(text)?;
-        let kinds = [MINUTE, HOUR, DAY, MONTH, WEEKDAY];
-        let mut fields = kinds.iter().zip(text.split_whitespace());
-        match fields.find_map(|(kind, field)| kind.step_error(field)) {
-            Some(reason) => Err(ScheduleError::new(text, reason)),
-            None => Ok(schedule),
+    /// Returns the lowest feature level at which a valid schedule may be stored.
+    pub fn required_level(text: &str) -> u32 {
+        match Self::read(text) {
+            Ok((_, Syntax::Crontab)) => CRONTAB_LEVEL,
+            Ok((_, Syntax::Upstream)) | Err(_) => 1,
         }
     }
 
-    fn read(text: &str) -> Result<Self, String> {
+    fn read(text: &str) -> Result<(Self, Syntax), String> {
         if text.len() > MAX_LENGTH {
             return Err(format!("longer than {MAX_LENGTH} characters"));
         }
-        let [minutes, hours, days, months, weekdays] = fields::split(text)?;
-        let schedule = Self {
-            minutes: MINUTE.read(minutes)?,
-            hours: HOUR.read(hours)?,
-            days: DAY.read(days)?,
-            months: MONTH.read(months)?,
-            weekdays: WEEKDAY.read(weekdays)?,
+        let expanded = fields::expand(text)?;
+        let mut syntax = if expanded == text {
+            Syntax::Upstream
+        } else {
+            Syntax::Crontab
         };
-        if !schedule.days.is_wildcard() && !schedule.weekdays.is_wildcard() {
-            return Err("either day of month or day of week must be *".to_owned());
+        let [minutes, hours, days, months, weekdays] = fields::split(expanded)?;
+        let mut schedule = Self {
+            minutes: MINUTE.read(minutes, &mut syntax)?,
+            hours: HOUR.read(hours, &mut syntax)?,
+            days: DAY.read(days, &mut syntax)?,
+            months: MONTH.read(months, &mut syntax)?,
+            weekdays: WEEKDAY.read(weekdays, &mut syntax)?,
+            is_either_day: false,
+        };
+        if schedule.restricts_both_days() {
+            syntax = Syntax::Crontab;
         }
+        // COMPAT: for upstream, `1-31` and `0-6` are wildcards. For cron, only a field that begins with `*` is one.
+        schedule.is_either_day =
+            syntax == Syntax::Crontab && !days.starts_with('*') && !weekdays.starts_with('*');
         if schedule.ever_runs() {
-            Ok(schedule)
+            Ok((schedule, syntax))
         } else {
             Err("no such day exists in the specified months".to_owned())
         }
     }
 
-    /// Whether at least one matching day exists in a matching month.
+    fn restricts_both_days(&self) -> bool {
+        !self.days.is_wildcard() && !self.weekdays.is_wildcard()
+    }
+
+    /// Returns upstream's canonical form, which the `/cron` page shows. It cannot say how two day fields combine.
+    pub fn canonical(&self) -> Option<String> {
+        let Self {
+            minutes,
+            hours,
+            days,
+            months,
+            weekdays,
+            is_either_day,
+        } = self;
+        (!is_either_day && !self.restricts_both_days())
+            .then(|| format!("{minutes} {hours} {days} {months} {weekdays}"))
+    }
+
+    /// Whether at least one matching day exists in a matching month. Every date falls on every weekday in some year.
     fn ever_runs(&self) -> bool {
         let first = self.days.next(1);
-        (1..=12).any(|month| {
-            self.months.has(month) && first <= Some(MONTH_DAYS_MAX[usize::from(month) - 1])
-        })
+        self.is_either_day
+            || (1..=12).any(|month| {
+                self.months.has(month) && first <= Some(MONTH_DAYS_MAX[usize::from(month) - 1])
+            })
     }
 
     /// Whether the hour field is a wildcard.
@@ -125,8 +150,13 @@ impl Schedule {
 
     /// Whether a day matches, ignoring its month.
     pub(super) fn has_day(&self, day: i8, weekday: i8) -> bool {
-        u8::try_from(day).is_ok_and(|day| self.days.has(day))
-            && u8::try_from(weekday).is_ok_and(|weekday| self.weekdays.has(weekday))
+        let has_day = u8::try_from(day).is_ok_and(|day| self.days.has(day));
+        let has_weekday = u8::try_from(weekday).is_ok_and(|weekday| self.weekdays.has(weekday));
+        if self.is_either_day {
+            has_day || has_weekday
+        } else {
+            has_day && has_weekday
+        }
     }
 
     /// Returns the first matching time of day at or after this one.
@@ -137,19 +167,6 @@ impl Schedule {
             _ => (self.hours.next(hour + 1)?, self.minutes.next(0)?),
         };
         Some((found.0.cast_signed(), found.1.cast_signed()))
-    }
-}
-
-impl fmt::Display for Schedule {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            minutes,
-            hours,
-            days,
-            months,
-            weekdays,
-        } = self;
-        write!(f, "{minutes} {hours} {days} {months} {weekdays}")
     }
 }
 

@@ -39,10 +39,14 @@ fn schedules_display_in_canonical_form() {
         ("0  0\t1 * *", "0 0 1 * *"),
         ("0,,30, 1 * * *", "0,30 1 * * *"),
         ("*/100 * * * sun", "0 * * * 0"),
+        ("@weekly", "0 0 * * 0"),
         ("0-58/2 * * * *", &format!("{} * * * *", even())),
     ] {
-        assert_eq!(schedule(text).to_string(), normal, "{text}");
+        assert_eq!(schedule(text).canonical().unwrap(), normal, "{text}");
         assert_eq!(schedule(normal), schedule(text), "{text}");
+    }
+    for text in ["0 0 1 * 1", "0 0 */2 * 1", "0 0 1-31 * 7"] {
+        assert_eq!(schedule(text).canonical(), None, "{text}");
     }
 }
 
@@ -52,25 +56,22 @@ fn even() -> String {
 }
 
 #[test]
-fn schedules_that_upstream_rejects_are_rejected() {
+fn invalid_schedules_are_rejected() {
     for text in [
         "",
         "* * * *",
         "* * * * * *",
-        " * * * * *",
-        "* * * * * ",
-        "@daily",
+        "@reboot",
+        "@",
         "60 * * * *",
         "* 24 * * *",
         "* * 0 * *",
         "* * 32 * *",
         "* * * 0 *",
         "* * * 13 *",
-        "* * * * 7",
-        "* * * * SUN-7",
+        "* * * * 8",
         "5-1 * * * *",
         "*/0 * * * *",
-        "0-10/10 * * * *",
         "0-10/0 * * * *",
         "5/10 * * * *",
         "? * * * *",
@@ -82,13 +83,11 @@ fn schedules_that_upstream_rejects_are_rejected() {
         "1- * * * *",
         "+1 * * * *",
         "* * * * MONDAY",
-        "0 0 1 * 1",
         "1-2-3 * * * *",
         ", * * * *",
         "0 0 30 FEB *",
         "0 0 31 4,6,9,11 *",
         "99999999999999999999 * * * *",
-        "0 0 1 1 1-6",
         "* * * MON *",
         "* * * * JAN",
         "*/ * * * *",
@@ -104,16 +103,16 @@ fn schedules_that_upstream_rejects_are_rejected() {
 #[test]
 fn errors_explain_invalid_crontab_lines() {
     for (text, part) in [
-        ("@daily", "use 0 0 * * *"),
-        ("@weekly /usr/bin/x", "use 0 0 * * 0"),
-        ("@reboot", "schedule aliases"),
+        ("@weekly /usr/bin/x", "write only @weekly"),
+        ("@reboot", "write a Service"),
+        ("@every 5m", "the aliases are @hourly, @daily"),
+        ("0~30 * * * *", "minute: 0~30 asks for a random value"),
         ("0 3 * *", "day of month, month and day of week), found 4"),
         ("0 0 3 * * ?", "found 6;"),
         (
             "0 3 * * * /usr/bin/backup -v",
             "no seconds, year or command",
         ),
-        ("0 3 * * * ", "trailing whitespace"),
         ("61 * * * *", "minute: 61 is neither * nor within 0-59"),
         ("0 0 L * *", "day of month: L is neither * nor within 1-31"),
         (
@@ -121,8 +120,8 @@ fn errors_explain_invalid_crontab_lines() {
             "month: FOO is neither * nor within 1-12 or JAN-DEC",
         ),
         (
-            "0 9 * * 7",
-            "day of week: 7 is neither * nor within 0-6 or SUN-SAT; Sunday is 0",
+            "0 9 * * 8",
+            "day of week: 8 is neither * nor within 0-7 or SUN-SAT",
         ),
         (
             "0 22-2 * * *",
@@ -133,36 +132,71 @@ fn errors_explain_invalid_crontab_lines() {
             "minute: 5/10 has a step but no range; use the range 5-59",
         ),
         ("*/0 * * * *", "the step of */0 must be a positive integer"),
-        (
-            "0-10/10 * * * *",
-            "the step of 0-10/10 must be smaller than 10",
-        ),
-        (
-            "0 0 1 * MON",
-            "either day of month or day of week must be *",
-        ),
         ("0 0 31 2 *", "no such day"),
-        ("*/90 * * * *", "minute: */90 would only match 0"),
-        ("0 */25 * * *", "hour: */25 would only match 0"),
-        ("0 0 1,*/32 * *", "day of month: */32 would only match 1"),
     ] {
-        let message = Schedule::parse_new(text).unwrap_err().explained();
+        let message = Schedule::parse(text).unwrap_err().explained();
         let begin = format!("Invalid cron schedule: {text} (");
         assert!(
             message.starts_with(&begin) && message.contains(part),
             "{message}"
         );
     }
-    for text in [
-        "*/60 * * * *",
-        "0 */24 * * *",
-        "0 0 */31 * *",
-        "0 0 1 */12 *",
+}
+
+#[test]
+fn crontab_schedules_equal_their_upstream_form_but_need_a_higher_level() {
+    for (text, upstream) in [
+        ("47 6\t* * 7", "47 6 * * 0"),
+        ("0 0 * * 5-7", "0 0 * * 0,5,6"),
+        ("0 0 * * 1-7/2", "0 0 * * 0,1,3,5"),
+        ("0 0 * * 0-7", "0 0 * * *"),
+        ("0 0 * * sat-Sun", "0 0 * * 0,6"),
+        ("05 003 01 01 *\n", "05 03 01 01 *"),
+        (" \t0   0 * * *", "0 0 * * *"),
+        ("0-10/10 * * * *", "0,10 * * * *"),
+        ("5-55/90 * * * *", "5 * * * *"),
+        ("@hourly", "*/90 * * * *"),
+        ("@daily", "0 0 * * *"),
+        ("@midnight", "0 0 * * *"),
+        ("@weekly", "0 0 * * SUN-SUN"),
+        ("@monthly", "0 0 1 * *"),
+        ("@yearly", "0 0 1 1 *"),
+        ("@annually ", "0 0 1 1 *"),
     ] {
-        assert!(Schedule::parse_new(text).is_ok(), "{text}");
+        assert_eq!(schedule(text), schedule(upstream), "{text}");
+        assert_eq!(
+            [text, upstream].map(Schedule::required_level),
+            [10, 1],
+            "{text}"
+        );
     }
-    // A stored schedule with this step keeps running.
-    assert!(Schedule::parse("*/90 * * * *").is_ok());
+}
+
+#[test]
+fn day_fields_combine_as_in_cron_unless_upstream_accepts_them() {
+    // February 1, 2027 is a Monday.
+    let every_day = Vec::from_iter(1..=14);
+    for (days, level, expected) in [
+        ("2,10 * 5", 10, &[2, 5, 10, 12][..]),
+        ("30 2 7", 10, &[7, 14]),
+        ("1-31/2 * MON", 10, &[1, 3, 5, 7, 8, 9, 11, 13]),
+        ("*/2 * MON", 10, &[1]),
+        ("1-7 * */7", 10, &[7]),
+        ("3 * 1-7", 10, &every_day),
+        ("1-31 * MON", 1, &[1, 8]),
+        ("3 * 0-6", 1, &[3]),
+    ] {
+        let text = format!("0 12 {days}");
+        let found = instants(&text, "GMT", "2027-02-01T00:00:00Z", "2027-02-15T00:00:00Z");
+        let expected = expected
+            .iter()
+            .map(|day| format!("2027-02-{day:02}T12:00:00Z"));
+        assert_eq!(found, Vec::from_iter(expected), "{text}");
+        assert_eq!(Schedule::required_level(&text), level, "{text}");
+    }
+    let (from, to) = ("2088-03-01T00:00:00Z", "2130-01-01T00:00:00Z");
+    let leap_sundays = instants("0 0 29 2 */7", "GMT", from, to);
+    assert_eq!(leap_sundays, ["2128-02-29T00:00:00Z"]);
 }
 
 #[test]

@@ -48,10 +48,13 @@ fn cron_calls_become_commands() {
 fn invalid_schedule_is_rejected_with_the_reason() {
     let (api, seen) = services(Tables::default(), View::default(), Ok(Reply::ok()));
     for (text, said_of_it) in [
-        ("@daily", "Invalid cron schedule: @daily (use 0 0 * * *)"),
         (
-            "*/90 * * * *",
-            "Invalid cron schedule: */90 * * * * (minute: */90 would only match 0, because steps apply within 0 to 59)",
+            "@daily root",
+            "Invalid cron schedule: @daily root (write only @daily, without a user or command)",
+        ),
+        (
+            "60 * * * *",
+            "Invalid cron schedule: 60 * * * * (minute: 60 is neither * nor within 0-59)",
         ),
     ] {
         let mut job = description("web");
