@@ -48,6 +48,7 @@ pub(crate) fn access(flags: &Values) -> Result<AccessOptions, Failure> {
         local_users_own_roles: flags.has(OWN_ROLES) && flags.is_on(OWN_ROLES),
         kerberos: server_key(flags, mechanism)?,
         read_policy: read_policy(flags, mechanism),
+        has_public_output: flags.is_given("public_reads") && flags.is_on("public_reads"),
         audit: if flags.has("audit_log") {
             audit(flags)?
         } else {
@@ -278,6 +279,34 @@ mod tests {
             "-shiro_ini_path=/etc/security.ini",
         ]);
         assert_eq!(flags, Ok(expected));
+    }
+
+    #[test]
+    fn authentication_hides_output_unless_reads_are_made_public() {
+        use ReadPolicy::{Authenticated, Private, Public};
+        let basic = "-http_authentication_mechanism=BASIC -shiro_ini_path=/a";
+        let kerberos = "-http_authentication_mechanism=NEGOTIATE -shiro_ini_path=/a \
+                        -kerberos_server_principal=HTTP/a@B -kerberos_server_keytab=/k";
+        for (mechanism, flag, expected) in [
+            ("", "", [Public, Public]),
+            (basic, "", [Public, Private]),
+            (kerberos, "", [Public, Private]),
+            (basic, "-public_reads=true", [Public, Public]),
+            (basic, "-public_reads=false", [Private, Private]),
+            (
+                basic,
+                "-public_reads=true -require_login_to_read=true",
+                [Authenticated; 2],
+            ),
+        ] {
+            let line = format!("{mechanism} {flag}");
+            let options = read(&Vec::from_iter(line.split_whitespace())).unwrap();
+            assert_eq!(
+                [options.read_policy, options.output_policy()],
+                expected,
+                "{line}"
+            );
+        }
     }
 
     #[test]

@@ -384,6 +384,11 @@ impl Values {
         find(self.table, name).is_some()
     }
 
+    /// Whether the flag was set, even if to its default.
+    pub(crate) fn is_given(&self, name: &str) -> bool {
+        self.given.contains_key(name)
+    }
+
     /// Whether the flag was set to a value other than its default.
     pub(crate) fn is_changed(&self, name: &str) -> bool {
         let default = find(self.table, name).map(|flag| flag.default);

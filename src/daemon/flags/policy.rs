@@ -62,6 +62,11 @@ fn value(flags: &Values, flag: &Flag) -> Option<String> {
         Some("NONE") => !["local_users_own_roles", "shiro_realm_modules"].contains(&name),
         _ => name != "protected_mode",
     };
+    // With authentication, the default of this flag means neither of its values.
+    let has_users = flags.text("http_authentication_mechanism") != Some("NONE");
+    if name == "public_reads" && has_effect && has_users && !flags.is_given(name) {
+        return Some("(unset)".to_owned());
+    }
     (is_compared && has_effect).then(|| canonical_value(flags, flag))
 }
 
@@ -107,6 +112,11 @@ mod tests {
     fn only_differences_in_meaning_count() {
         for (one, other, is_equal) in [
             ("", "-public_reads=false", false),
+            (
+                "-http_authentication_mechanism=BASIC",
+                "-http_authentication_mechanism=BASIC -public_reads=true",
+                false,
+            ),
             ("", "-allow_docker_parameters", false),
             ("", "-notify_url=http://a/secret", false),
             ("", "-public_reads=true -http_port=1 -backup_dir=/b", true),

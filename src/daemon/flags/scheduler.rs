@@ -266,7 +266,7 @@ table! {
     protected_mode: Bool = "false", supported,
         "Without HTTP authentication, accept changes only on -local_socket: from each Unix user for the role of the same name, and from root for all roles";
     public_reads: Bool = "true", supported,
-        "Allow anonymous reads of configuration, output and sandboxes; if false, only of health, metrics, endpoints and job states. The packages set it to false";
+        "Allow anonymous reads of configuration, output and sandboxes; if false, only of health, metrics, endpoints and job states. With authentication, output and sandboxes are public only if you set it to true. The packages set it to false";
     receive_revocable_resources: Bool = "false", supported,
         "Use the -revocable_resources of agents; otherwise tasks of revocable tiers stay pending";
     reconciliation_explicit_batch_interval: Time = "5secs" [> 0], supported,

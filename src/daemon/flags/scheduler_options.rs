@@ -152,7 +152,8 @@ impl SchedulerPlan {
             replica_key,
             agents_key: agents_key(flags, &path)?,
             driver: EmbeddedOptions {
-                read_policy: access.read_policy,
+                // An agent serves little but output and files.
+                read_policy: access.output_policy(),
                 ..driver_options(flags)
             },
             api,

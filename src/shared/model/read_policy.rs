@@ -1,4 +1,5 @@
-//! Read access policy. The scheduler's flags select it, and agents apply it to their observers.
+//! Read access policy. The scheduler's flags select one for output and files, which agents apply to their observers,
+//! and one for the other reads.
 
 use aurora_base::tagged_enum;
 

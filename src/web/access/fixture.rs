@@ -35,6 +35,7 @@ pub fn basic_under(read_policy: ReadPolicy) -> Arc<Access> {
         mechanism: Mechanism::Basic,
         realms: vec![RealmSource::File(file.path().to_owned())],
         read_policy,
+        has_public_output: read_policy == ReadPolicy::Public,
         ..AccessOptions::default()
     });
     Arc::new(access.unwrap())

@@ -83,7 +83,7 @@ pub enum Requirement<'a> {
     /// Read a job's configuration and event messages. Unless reads are public, requires the permission to deploy the
     /// job or to read its output.
     Config(&'a JobKey),
-    /// Read a job's output and sandboxes. Unless reads are public, requires the permission
+    /// Read a job's output and sandboxes. Unless they are public, requires the permission
     /// `thrift.AuroraSchedulerManager:taskOutput:ROLE:ENVIRONMENT:NAME`.
     Output(&'a JobKey),
     /// Change a job. Requires the permission `thrift.AuroraSchedulerManager:METHOD:ROLE:ENVIRONMENT:NAME`.
@@ -202,8 +202,23 @@ pub struct AccessOptions {
     pub kerberos: Option<ServerKey>,
     /// The read policy. Must be public with [`Mechanism::Open`].
     pub read_policy: ReadPolicy,
+    /// Whether the operator has chosen public reads, which then include output and files despite authentication.
+    pub has_public_output: bool,
     /// Destination of the audit log, in addition to memory.
     pub audit: Option<AuditTarget>,
+}
+
+impl AccessOptions {
+    /// Returns the policy for the output and files of tasks.
+    pub fn output_policy(&self) -> ReadPolicy {
+        // COMPAT: upstream's clients read configuration without credentials, but its API has no output or files.
+        let has_users = matches!(self.mechanism, Mechanism::Basic | Mechanism::Negotiate);
+        if has_users && !self.has_public_output {
+            self.read_policy.max(ReadPolicy::Private)
+        } else {
+            self.read_policy
+        }
+    }
 }
 
 /// The access rules and the audit log. Meant to be shared through an `Arc`.
@@ -213,6 +228,7 @@ pub struct Access {
     realms: Vec<Realm>,
     kerberos: Option<Acceptor>,
     read_policy: ReadPolicy,
+    output_policy: ReadPolicy,
     local_users: LocalUsers,
     local_users_own_roles: bool,
     credential_cache: CredentialCache,
@@ -230,6 +246,7 @@ impl Default for Access {
             realms: Vec::new(),
             kerberos: None,
             read_policy: ReadPolicy::Public,
+            output_policy: ReadPolicy::Public,
             local_users: LocalUsers::default(),
             local_users_own_roles: false,
             credential_cache: CredentialCache::default(),
@@ -271,6 +288,7 @@ impl Access {
             kerberos: kerberos?,
             realms,
             read_policy: options.read_policy,
+            output_policy: options.output_policy(),
             local_users_own_roles: options.local_users_own_roles,
             audit,
             ..Self::default()
@@ -358,7 +376,10 @@ impl Access {
         caller: &Caller,
         need: Requirement<'_>,
     ) -> Result<(), AccessError> {
-        let policy = policy.max(self.read_policy);
+        let policy = policy.max(match need {
+            Requirement::Output(_) => self.output_policy,
+            _ => self.read_policy,
+        });
         match need {
             Requirement::Nothing => Ok(()),
             Requirement::Read if policy < ReadPolicy::Authenticated => Ok(()),

@@ -22,9 +22,9 @@ const REVEALING: [&str; 5] = [
 ];
 
 impl Access {
-    /// Returns the read policy in effect.
-    pub fn read_policy(&self) -> ReadPolicy {
-        self.read_policy
+    /// Returns the policy for the output and files of tasks, which is at least as strict as that for other reads.
+    pub fn output_policy(&self) -> ReadPolicy {
+        self.output_policy
     }
 
     /// Returns whether the caller may see details of the cluster, such as paths and flags.
@@ -129,7 +129,7 @@ impl Access {
     /// Whether `caller` meets [`Requirement::Output`](crate::Requirement::Output), under `policy` if that is
     /// stricter. For filtering: a denial does not count as a failure.
     pub async fn shows_output(&self, policy: ReadPolicy, caller: &Caller, job: &JobKey) -> bool {
-        if policy.max(self.read_policy) == ReadPolicy::Public {
+        if policy.max(self.output_policy) == ReadPolicy::Public {
             return true;
         }
         let required = job_permission(OUTPUT, job);

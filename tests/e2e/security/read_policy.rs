@@ -261,6 +261,47 @@ fn private_cluster_shows_only_states_to_anonymous_readers() {
 }
 
 #[test]
+fn authentication_alone_hides_output_and_files() {
+    let cluster = Cluster::start("default-reads", "-shiro_realm_modules=INI_AUTHNZ");
+    let pointer = "/scheduleStatusResult/tasks/0/assignedTask/slaveHost";
+    let host = cluster.field("getTasksStatus", r#"{"query":{}}"#, pointer);
+    let task = &cluster.task;
+    for route in [
+        format!("download/{task}/private"),
+        format!("logs/{task}/run/0/stdout"),
+    ] {
+        let path = format!("/agents/{host}/{route}");
+        let statuses = [None, Some(OTHER), Some(OWNER)].map(|user| cluster.get(user, &path).0);
+        assert_eq!(statuses, [401, 403, 200], "{path}");
+    }
+    let logs = ["task", "logs", &format!("local/{}/devel/web/0", role())];
+    for (user, is_shown) in [(None, false), (Some(OTHER), false), (Some(OWNER), true)] {
+        let output = client(
+            &cluster.world,
+            user.and_then(|it| it.split_once(':')),
+            &logs,
+        );
+        assert_eq!(
+            text(&output).contains(MARKER),
+            is_shown,
+            "{}",
+            text(&output)
+        );
+    }
+    let page = cluster
+        .get(None, &format!("/scheduler/{}/devel/web", role()))
+        .1;
+    assert!(page.contains("Logs (private"), "{page}");
+    cluster.assert_observer_is_private();
+    for (method, body) in [("getTasksStatus", r#"{"query":{}}"#), ("getJobs", "{}")] {
+        assert!(
+            cluster.api(None, method, body).1.contains(MARKER),
+            "{method}"
+        );
+    }
+}
+
+#[test]
 fn required_authentication_hides_job_from_other_roles() {
     let cluster = Cluster::start("authenticated-reads", "-require_login_to_read=true");
     cluster.assert_hidden_from(Some(OTHER));

@@ -79,7 +79,7 @@ async fn check(
     }
     let caller = access.identify(claim).await?;
     final_token.clone_from(&caller.final_token);
-    let policy = schedulers_policy(inner).await.max(access.read_policy());
+    let policy = schedulers_policy(inner).await.max(access.output_policy());
     let allow = |need| access.allow_under(policy, &caller, need);
     let ids = match content {
         _ if policy == ReadPolicy::Public => return Ok(true),
