@@ -154,6 +154,93 @@ fn only_tracked_dependencies_are_uploaded_for_a_build() {
 }
 
 #[test]
+fn ignored_files_stay_out_of_an_untracked_directory() {
+    if !has_git() {
+        return;
+    }
+    let root = directory(&[
+        "new/a",
+        "new/a.csv",
+        "new/b/c",
+        "new/b/mine",
+        "new/node_modules/d",
+    ]);
+    shell(
+        root.path(),
+        "git init -q; echo '*.csv' > .gitignore; mkdir -p .git/info; echo mine > .git/info/exclude",
+    );
+    for given in [".", "new"] {
+        assert_eq!(names(root.path(), given), "new new/a new/b new/b/c");
+    }
+    assert_eq!(names(root.path(), "new/b"), "new new/b new/b/c");
+    fs::write(root.path().join(".auroraignore"), "!node_modules").unwrap();
+    assert!(names(root.path(), ".").ends_with("new/node_modules/d"));
+}
+
+/// Returns why the uploads with these paths are rejected, or an empty string.
+fn rejection(base: &Path, paths: &[&str]) -> String {
+    let archives = Vec::from_iter(paths.iter().map(|it| Arc::new(packed(base, it).unwrap())));
+    review::check_selection(&archives).err().unwrap_or_default()
+}
+
+#[test]
+fn private_files_must_be_tracked_named_or_excluded() {
+    if !has_git() {
+        return;
+    }
+    let root = directory(&["main", "lib/main", "dist/main"]);
+    let rejected = |paths: &[&str]| {
+        let message = rejection(root.path(), paths);
+        Vec::from_iter(message.lines().filter_map(|it| it.strip_prefix("  "))).join(" ")
+    };
+    shell(
+        root.path(),
+        r"for it in .env .env.example lib/.env lib/a.env dist/.env; do echo A=1 > $it; done
+          printf '\377\376A\0=\0b\0' > utf16.env
+          { echo -----BEGIN CERTIFICATE-----; seq 9000; printf -- '-----BEGIN PRIVATE KEY-----\nMIIE\n'; } > tls.pem
+          echo dist > .gitignore",
+    );
+    assert_eq!(
+        rejected(&["."]),
+        ".env lib/.env lib/a.env tls.pem utf16.env"
+    );
+    shell(
+        root.path(),
+        "cd lib; git init -q; git add .env; git commit -qm a; cd ..; git init -q; git add .env; rm utf16.env",
+    );
+    assert_eq!(rejected(&["."]), "lib/a.env tls.pem");
+    assert_eq!(rejected(&["lib", "dist"]), "dist/.env lib/a.env");
+    assert_eq!(rejected(&[".", "./tls.pem"]), "lib/a.env");
+    fs::write(root.path().join(".auroraignore"), "a.env").unwrap();
+    assert_eq!(rejection(root.path(), &[".", "tls.pem"]), "");
+}
+
+#[test]
+fn sparse_checkout_must_have_the_selected_files() {
+    if !has_git() {
+        return;
+    }
+    let root = directory(&[
+        "shop/app/a",
+        "shop/docs/a.md",
+        "shop/docs/b/c",
+        "shop/lib/a",
+    ]);
+    let shop = root.path().join("shop");
+    shell(
+        &shop,
+        "git init -q; git add .; git commit -qm a; git sparse-checkout init --cone; git sparse-checkout set app",
+    );
+    assert_eq!(rejection(&shop, &["app"]), "");
+    assert!(rejection(&shop, &["."]).contains(": docs/a.md, docs/b/c, lib/a. "));
+    assert!(rejection(root.path(), &["."]).contains(": shop/docs/a.md, "));
+    fs::write(shop.join(".auroraignore"), "*.md\n/lib/").unwrap();
+    assert!(rejection(&shop, &["."]).contains(": docs/b/c. "));
+    fs::write(shop.join(".auroraignore"), "docs\n/lib/").unwrap();
+    assert_eq!(rejection(&shop, &["."]), "");
+}
+
+#[test]
 fn checkout_that_git_cannot_read_is_rejected() {
     let root = directory(&["main"]);
     fs::write(root.path().join(".git"), "gitdir: gone").unwrap();

@@ -1,53 +1,93 @@
-//! Recognizes credentials that their owner keeps out of version control.
+//! Recognizes the files that may hold credentials.
 
-use super::selection::is_in_gitignore;
-use aurora_base::terminal::escape_line;
 use regex_lite::Regex;
-use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
-const NAME: &str = r"(?ix) ^(
-    \.env([._-].*)? | \.envrc | \.dev\.vars | \.(netrc|npmrc|pypirc|pgpass|htpasswd|my\.cnf) | kubeconfig
-    | id_(rsa|dsa|ecdsa|ed25519) | local_settings\.py | wp-config\.php
-    | .*\.(env|key|p12|pfx|jks|keystore|keytab|tfvars|tfstate)
+const ENV_NAME: &str = r"(?i)^(\.env([._~-].*)?|\.envrc|\.flaskenv|\.dev\.vars|.*\.env)$";
+
+/// A variable that has a value, in any dialect of env files. A byte order mark may precede it.
+const SETTING: &str = r#"(?mx)
+    ^[\x20\t\x{feff}\x{fffd}]* (export[\x20\t]+)? [A-Za-z_][\w.-]*
+    ([\x20\t]*= | :[\x20\t]) [\x20\t]*
+    ([^\s"'\x23] | \x23\S | ["']\s*[^\s"'])"#;
+
+/// A private key in PEM, also inside a string, or in the format of PuTTY or age. A program that only mentions the
+/// header has no key after it.
+const KEY: &str = r"(?mx)
+    ^-----BEGIN[A-Z0-9\x20]*PRIVATE\x20KEY(\x20BLOCK)?-----\s+[A-Za-z0-9+/]
+    | PRIVATE\x20KEY-----(\s|\\[rn])+[A-Za-z0-9+/]{40}
+    | ^PuTTY-User-Key-File-\d: | ^AGE-SECRET-KEY-1[A-Z0-9]{58}";
+
+/// Every match of [`KEY`] has one of these, and a substring search is much faster than the pattern.
+const KEY_PARTS: [&str; 3] = ["PRIVATE KEY", "PuTTY-User-Key", "AGE-SECRET-KEY"];
+
+const SUSPECT_NAME: &str = r"(?ix) ^(
+    \.(netrc|npmrc|pypirc|pgpass|htpasswd|my\.cnf) | kubeconfig | local_settings\.py | wp-config\.php
+    | .*\.(key|p12|pfx|jks|keystore|keytab|tfvars|tfstate)
     | (.*[._-])? (secret|credential|password|token|api[_-]?key) s? ([_-]key)?
       (([._-].*)? \.(json|ya?ml|toml|ini|cfg|conf|txt))?
 )$";
 
-/// A private key in PEM or in JSON, but not a program that mentions one.
-const KEY: &str = r#"(?m)(^|"private_key": *")-----BEGIN [A-Z ]*PRIVATE KEY"#;
+const EXAMPLE_NAME: &str = r"(?i)(^|[._-])(dist|example|sample|template|tmpl|tpl)($|[._-])";
 
 /// Git ignores these as a whole, and the keys in them are published test data.
-const DEPENDENCIES: [&str; 2] = ["node_modules", "site-packages"];
-const EXAMPLES: [&str; 4] = [".example", ".sample", ".template", ".dist"];
+const DEPENDENCIES: [&str; 3] = ["node_modules", "site-packages", "vendor"];
 
-/// Whether a file that starts with `head` looks like a credential, and is not in a Git repository.
-pub(super) fn is_private(path: &Path, head: &str) -> bool {
-    static PATTERNS: LazyLock<[Regex; 2]> =
-        LazyLock::new(|| [NAME, KEY].map(|it| Regex::new(it).expect("the pattern is valid")));
-    let [names, keys] = &*PATTERNS;
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let is_public =
-        head.is_empty() || EXAMPLES.iter().any(|it| name.ends_with(it)) || is_dependency(path);
-    // The substring search is much faster than the pattern.
-    let has_key = || head.contains("PRIVATE KEY") && keys.is_match(head);
-    !is_public && (names.is_match(&name) || has_key()) && !is_tracked(path)
+struct Patterns {
+    env_name: Regex,
+    setting: Regex,
+    key: Regex,
+    suspect_name: Regex,
+    example_name: Regex,
 }
 
-fn is_tracked(path: &Path) -> bool {
-    let (Some(directory), Some(name)) = (path.parent(), path.file_name()) else {
-        return false;
-    };
-    let arguments = [
-        "--literal-pathspecs",
-        "ls-files",
-        "-z",
-        "--",
-        &name.to_string_lossy(),
-    ];
-    !git_paths(&Path::new(".").join(directory), &arguments).is_empty()
+static PATTERNS: LazyLock<Patterns> = LazyLock::new(|| {
+    let compile = |it| Regex::new(it).expect("the pattern is valid");
+    Patterns {
+        env_name: compile(ENV_NAME),
+        setting: compile(SETTING),
+        key: compile(KEY),
+        suspect_name: compile(SUSPECT_NAME),
+        example_name: compile(EXAMPLE_NAME),
+    }
+});
+
+/// Why a file may hold credentials.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Evidence {
+    /// It is an env file that sets a value, or it has a private key.
+    Content,
+    /// Only its name suggests so.
+    Name,
+}
+
+/// Whether the evidence may come after the start of a file: settings follow comments, and a key its certificates.
+pub(super) fn needs_whole_file(path: &Path, head: &[u8]) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    head.starts_with(b"-----BEGIN ") || PATTERNS.env_name.is_match(&name)
+}
+
+/// Examines a file that starts with `text`. Its `path` is relative to the job file.
+pub(super) fn evidence(path: &Path, text: &str) -> Option<Evidence> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let has_key = || KEY_PARTS.iter().any(|it| text.contains(it)) && PATTERNS.key.is_match(text);
+    if is_dependency(path) {
+        None
+    } else if PATTERNS.env_name.is_match(&name) {
+        let has_content = PATTERNS.setting.is_match(text) || has_key();
+        (has_content && !is_example(&name)).then_some(Evidence::Content)
+    } else if has_key() {
+        Some(Evidence::Content)
+    } else {
+        let is_suspect = !text.is_empty() && PATTERNS.suspect_name.is_match(&name);
+        (is_suspect && !is_example(&name)).then_some(Evidence::Name)
+    }
+}
+
+/// Whether a file name marks an example, as `.env.example` does.
+pub(crate) fn is_example(name: &str) -> bool {
+    PATTERNS.example_name.is_match(name)
 }
 
 pub(super) fn is_dependency(path: &Path) -> bool {
@@ -55,51 +95,51 @@ pub(super) fn is_dependency(path: &Path) -> bool {
         .any(|part| DEPENDENCIES.iter().any(|it| part == *it))
 }
 
-/// Whether Git ignores `path`. If Git is unavailable or fails, uses the `.gitignore` files of the project in `base`.
-pub(crate) fn is_git_ignored(base: &Path, path: &Path) -> bool {
-    is_ignored(path).unwrap_or_else(|| is_in_gitignore(base, path))
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Returns `None` without Git, or outside a repository that it trusts.
-fn is_ignored(path: &Path) -> Option<bool> {
-    let path = path.canonicalize().ok()?;
-    // Only Git knows the tracked files and the user's global rules.
-    let mut git = git(path.parent()?);
-    let status = git.args(["check-ignore", "--quiet"]).arg(&path).status();
-    let code = status.ok()?.code().filter(|it| *it <= 1)?;
-    Some(code == 0)
-}
-
-/// Returns the printable paths that a Git command prints with `-z`, or none if it fails.
-pub(crate) fn git_paths(directory: &Path, arguments: &[&str]) -> BTreeSet<String> {
-    let output = git_output(directory, arguments).unwrap_or_default();
-    let paths = output.split(|it| *it == 0).flat_map(str::from_utf8);
-    let paths = paths.filter(|it| !it.is_empty() && !it.contains(char::is_control));
-    paths.map(str::to_owned).collect()
-}
-
-/// Runs Git. The error is the first line of Git's stderr.
-pub(super) fn git_output(directory: &Path, arguments: &[&str]) -> Result<Vec<u8>, String> {
-    let output = git(directory)
-        .args(arguments)
-        .stderr(Stdio::piped())
-        .output();
-    let output = output.map_err(|error| format!("cannot run git: {error}"))?;
-    if !output.status.success() {
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        return Err(escape_line(stderr.lines().next().unwrap_or("git failed")));
+    #[test]
+    fn content_decides_about_env_files_and_keys() {
+        use Evidence::{Content, Name};
+        let (header, body) = ("-----BEGIN EC PRIVATE KEY-----", "MHcC".repeat(16));
+        let pem = format!("{header}\r\n{body}\r\n");
+        for (path, text, expected) in [
+            (".env", "A=1", Some(Content)),
+            ("conf/prod.env", "# a\n\nexport A = 'b'\n", Some(Content)),
+            (".env.production~", "\u{feff}A=#fff", Some(Content)),
+            (".env.yaml", "A: b", Some(Content)),
+            (".envrc", "A=\"\nb\"", Some(Content)),
+            (".env", "# A=1\nB=\nC=\"\"\nD='' # d\nE= # e\r\n", None),
+            (".envrc", "use nix\n", None),
+            (".env.ts", "export const a = 1;", None),
+            (".env.example", "A=1", None),
+            (".env.local.sample", "A=1", None),
+            (".env.example.local", "A=1", None),
+            ("example.env", "A=1", None),
+            (".env.distant", "A=1", Some(Content)),
+            ("Makefile", "A=1", None),
+            ("example.com.key", &pem, Some(Content)),
+            ("notes", &pem, Some(Content)),
+            (
+                "a.json",
+                &format!(r#"{{"k": "{header}\n{body}"}}"#),
+                Some(Content),
+            ),
+            (
+                "a.yaml",
+                &format!("k: |\n  {header}\n  {body}"),
+                Some(Content),
+            ),
+            ("a.ppk", "PuTTY-User-Key-File-3: ssh-ed25519", Some(Content)),
+            ("node_modules/a/test.pem", &pem, None),
+            ("a.py", &format!("HEADER = '{header}'\nb = 1"), None),
+            ("README", &format!("{header}\n...\n"), None),
+            ("ca.pem", "-----BEGIN CERTIFICATE-----\nMIIB", None),
+            ("client_secret_1.json", "{}", Some(Name)),
+            ("token.py", "a", None),
+        ] {
+            assert_eq!(evidence(Path::new(path), text), expected, "{path}: {text}");
+        }
     }
-    Ok(output.stdout)
-}
-
-pub(super) fn git(directory: &Path) -> Command {
-    let mut git = Command::new("git");
-    git.current_dir(directory)
-        .stdin(Stdio::null())
-        .stderr(Stdio::null());
-    // In a Git hook, these are relative to another directory.
-    git.env_remove("GIT_DIR")
-        .env_remove("GIT_WORK_TREE")
-        .env_remove("GIT_INDEX_FILE");
-    git
 }

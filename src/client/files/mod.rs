@@ -16,7 +16,9 @@ mod clean_tests;
 mod tests;
 
 pub(crate) use archive::Archive;
-pub(crate) use credentials::{git_paths, is_git_ignored};
+pub(crate) use checkout::git_paths;
+pub(crate) use credentials::is_example;
+pub(crate) use selection::is_git_ignored;
 
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::jobfile::{LoadedJob, LoadedKey, build_steps, templates};
@@ -189,6 +191,12 @@ fn scheduler_limit(session: &mut Session<'_, '_>, key: &LoadedKey) -> Option<u64
     scheduler.bundle_limit(&route(key, &"0".repeat(64)))
 }
 
+/// Fails if the uploads of a job would leak credentials, or lack files of their checkout.
+pub(crate) fn check_selection(job: &LoadedJob) -> Outcome<()> {
+    // The message omits the job, so that a plan shows it once for all jobs with the same files.
+    review::check_selection(&job.archives).map_err(CommandError::failure)
+}
+
 /// Returns the warnings about a job's uploads that this command has not had yet. Fails if the job could not run.
 pub(crate) fn review(session: &mut Session<'_, '_>, job: &LoadedJob) -> Outcome<Vec<String>> {
     let rejected = |reason| CommandError::failure(format!("{}: {reason}", job.key));
@@ -197,8 +205,9 @@ pub(crate) fn review(session: &mut Session<'_, '_>, job: &LoadedJob) -> Outcome<
     Ok(warnings)
 }
 
-/// Prints the result of [`review()`] to stderr.
+/// Runs [`check_selection`], and prints the result of [`review()`] to stderr.
 pub(crate) fn warn(session: &mut Session<'_, '_>, job: &LoadedJob) -> Outcome<()> {
+    check_selection(job)?;
     for warning in review(session, job)? {
         session.ctx.print_error(&format!("Warning: {warning}"));
     }

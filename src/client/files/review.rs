@@ -1,16 +1,18 @@
 //! Finds what would go wrong with the uploads of a job, before they leave this machine.
 
 use super::archive::BLOCK;
+use super::credentials::{self, Evidence};
 use super::tree::{Tree, is_placeholder, parents};
-use super::{Archive, build_outputs, credentials};
+use super::{Archive, build_outputs, checkout, is_git_ignored};
 use crate::jobfile::LoadedJob;
 use aurora_archive::is_alias;
 use aurora_base::format;
+use aurora_base::terminal::escape_line;
 use aurora_model::DataLink;
 use aurora_protocol::inspection::is_sqlite;
 use aurora_thrift::api::Resource;
 use aurora_thrift::convert::runtime_config;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
@@ -19,6 +21,8 @@ use std::sync::Arc;
 const DISK_BLOCK: u64 = 4096;
 /// How much of each file is examined.
 const HEAD_BYTES: u64 = 8192;
+/// The same for a file that may have credentials further on.
+const WHOLE_FILE_BYTES: u64 = 1 << 20;
 const LFS_POINTER: &str = "version https://git-lfs.github.com/spec/";
 const EXAMPLES_MAX: usize = 5;
 
@@ -39,7 +43,7 @@ impl Hazard {
     fn text(self) -> (&'static str, &'static str) {
         match self {
             Self::Credential => (
-                "files that are not in Git and look like credentials",
+                "files that are not in Git, and whose names suggest credentials",
                 "Uploads are stored unencrypted, also in backups. Exclude the files in .auroraignore, and use \
                  \"aurora secret import\" or Secret() instead",
             ),
@@ -89,6 +93,10 @@ enum Node {
 pub(super) struct Contents {
     nodes: Vec<(PathBuf, Node)>,
     hazards: BTreeMap<Hazard, Vec<String>>,
+    /// The local env files and private keys that Git does not track.
+    private: Vec<PathBuf>,
+    /// The local files that the archive would have, if its checkout were not sparse.
+    absent: Vec<PathBuf>,
 }
 
 impl Contents {
@@ -114,6 +122,11 @@ impl Contents {
             let node = if entry.header().entry_type().is_file() {
                 head.clear();
                 entry.take(HEAD_BYTES).read_to_end(&mut head)?;
+                if credentials::needs_whole_file(&path, &head) {
+                    entry.take(WHOLE_FILE_BYTES).read_to_end(&mut head)?;
+                    // This makes the ASCII in UTF-16 readable.
+                    head.retain(|it| *it != 0);
+                }
                 // Stop after the first NUL, because decoding a binary file is slow. SQLite's magic string ends with
                 // that NUL.
                 let nul = head.iter().position(|it| *it == 0);
@@ -129,13 +142,35 @@ impl Contents {
             contents.nodes.push((path, node));
             Ok(())
         })?;
+        contents.find_absent(tree).map_err(io::Error::other)?;
         Ok(archive.contents.get_or_init(|| contents))
+    }
+
+    fn find_absent(&mut self, tree: &Tree) -> Result<(), String> {
+        let directories = self
+            .nodes
+            .iter()
+            .filter(|it| matches!(it.1, Node::Directory));
+        let below = directories.filter_map(|it| it.0.strip_prefix(&tree.target).ok());
+        let nested = below.filter(|it| checkout::is_root(&tree.source.join(it)));
+        let top = tree.source.is_dir().then_some(Path::new(""));
+        for directory in BTreeSet::from_iter(nested.chain(top)) {
+            let files = checkout::absent_files(&tree.source.join(directory));
+            let files = Vec::from_iter(files.iter().map(|it| directory.join(it)));
+            self.absent.extend(tree.selected_among(&files)?);
+        }
+        Ok(())
     }
 
     fn examine(&mut self, tree: &Tree, path: &Path, head: &str, is_executable: bool) {
         let source = tree.source_of(path);
+        let evidence = credentials::evidence(Path::new(&tree.shown(&source)), head);
+        let evidence = evidence.filter(|_| !checkout::is_tracked(&source));
+        if evidence == Some(Evidence::Content) {
+            self.private.push(source.clone());
+        }
         let checks = [
-            (Hazard::Credential, credentials::is_private(&source, head)),
+            (Hazard::Credential, evidence == Some(Evidence::Name)),
             (Hazard::Database, is_local_database(tree, &source, head)),
             (Hazard::NotFetched, head.starts_with(LFS_POINTER)),
             (Hazard::Shebang, has_local_interpreter(tree, head)),
@@ -167,8 +202,8 @@ impl Contents {
 /// Whether a file is a SQLite database that Git ignores. A committed database is assumed to be reference data.
 fn is_local_database(tree: &Tree, source: &Path, head: &str) -> bool {
     is_sqlite(head.as_bytes())
-        && !credentials::is_dependency(source)
-        && credentials::is_git_ignored(&tree.base, source)
+        && !credentials::is_dependency(Path::new(&tree.shown(source)))
+        && is_git_ignored(&tree.base, source)
 }
 
 /// Whether a file name has a combining accent, a separate Hangul vowel, or a separate voicing mark of kana.
@@ -214,10 +249,7 @@ pub(super) struct Layout<'a> {
 
 impl<'a> Layout<'a> {
     pub(super) fn of(archives: &'a [Arc<Archive>]) -> Result<Self, String> {
-        let read = archives.iter().map(|it| Ok((&**it, Contents::of(it)?)));
-        let archives = read.collect::<io::Result<Vec<_>>>();
-        let archives =
-            archives.map_err(|error| format!("cannot read the packed files: {error}"))?;
+        let archives = read_contents(archives)?;
         let nodes = archives.iter().flat_map(|it| &it.1.nodes);
         let nodes = nodes.map(|(path, node)| (path.as_path(), node)).collect();
         Ok(Self { archives, nodes })
@@ -341,6 +373,47 @@ impl Node {
             Self::Directory | Self::Link(_) => None,
         }
     }
+}
+
+/// Rejects the archives of a job if they have private files that the job does not name, or lack tracked files.
+pub(super) fn check_selection(archives: &[Arc<Archive>]) -> Result<(), String> {
+    let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let named = Vec::from_iter(archives.iter().map(|it| real(&it.tree.source)));
+    let (mut private, mut absent) = (BTreeSet::new(), BTreeSet::new());
+    for (Archive { tree, .. }, contents) in read_contents(archives)? {
+        let shown = |it: &PathBuf| escape_line(&tree.shown(it));
+        let unnamed = contents
+            .private
+            .iter()
+            .filter(|it| !named.contains(&real(it)));
+        private.extend(unnamed.map(shown));
+        absent.extend(contents.absent.iter().map(shown));
+    }
+    if !private.is_empty() {
+        return Err(format!(
+            "The upload has env files or private keys that Git does not track:\n  {}\nUploads are stored unencrypted, \
+             and a web server may publish them. Exclude each file in .auroraignore, and give the job its values with \
+             \"aurora secret import\" or Secret(). To upload one anyway, add its path to `files`, as in \
+             files=['.', 'PATH'].",
+            Vec::from_iter(private).join("\n  ")
+        ));
+    }
+    let mut absent = Vec::from_iter(absent);
+    if absent.is_empty() {
+        return Ok(());
+    }
+    truncate_names(&mut absent);
+    Err(format!(
+        "The upload would lack files that Git tracks, because the checkout is sparse: {}. Run \"git sparse-checkout \
+         disable\", or exclude them in .auroraignore.",
+        absent.join(", ")
+    ))
+}
+
+fn read_contents(archives: &[Arc<Archive>]) -> Result<Vec<(&Archive, &Contents)>, String> {
+    let read = archives.iter().map(|it| Ok((&**it, Contents::of(it)?)));
+    read.collect::<io::Result<_>>()
+        .map_err(|error| format!("cannot read the packed files: {error}"))
 }
 
 /// Returns the warnings about the uploads of a job, or the reason why it cannot run with them.

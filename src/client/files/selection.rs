@@ -1,8 +1,7 @@
 //! Combines the ignore files above an entry into the decision whether it is uploaded.
 
-use super::checkout;
+use super::checkout::{self, Ignored};
 use super::ignore::{self, IgnoreFile};
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Whether the ignore files include an entry in the upload.
@@ -24,9 +23,9 @@ pub(super) struct Selection {
     git: Option<Vec<IgnoreFile>>,
     /// Set if Git itself is run to find the ignored paths of checkouts. Has an item for each entered directory, which
     /// holds the ignored paths if Git was run in that directory.
-    checkouts: Option<Vec<Option<BTreeSet<PathBuf>>>>,
-    /// Additional patterns that are treated like Git's own, so that they do not apply to tracked files.
-    extra_patterns: &'static [&'static str],
+    checkouts: Option<Vec<Option<Ignored>>>,
+    /// Names that are ignored as if by Git's own rules, so that they do not apply to tracked files.
+    extra_names: &'static [&'static str],
     /// The job file, which is excluded unless `.auroraignore` re-includes it.
     job_file: Option<PathBuf>,
     /// The source of the upload, as given and without symlinks.
@@ -49,7 +48,7 @@ impl Selection {
     pub(super) fn use_git(&mut self, base: &Path, omits_dependencies: bool) -> Result<(), String> {
         let files = self.git.insert(git_files_above(base, &self.real_source)?.0);
         if omits_dependencies {
-            self.extra_patterns = &ignore::DEPENDENCY_DIRECTORIES;
+            self.extra_names = &ignore::DEPENDENCY_DIRECTORIES;
             files.push(IgnoreFile::dependencies());
         }
         let source = &self.real_source;
@@ -59,7 +58,7 @@ impl Selection {
             source.is_dir() && !checkout::is_root(source) && checkout::is_in_checkout(source);
         let mut checkouts = Vec::new();
         if is_below_root && !checkout::ignores_directory(source) {
-            checkouts.push(Some(checkout::ignored_paths(source, self.extra_patterns)?));
+            checkouts.push(Some(Ignored::list(source, self.extra_names)?));
         }
         self.checkouts = Some(checkouts);
         Ok(())
@@ -88,8 +87,7 @@ impl Selection {
             files.push(IgnoreFile::load_gitignore(directory, &real)?);
         }
         if let Some(checkouts) = &mut self.checkouts {
-            let ignored = checkout::is_root(&real)
-                .then(|| checkout::ignored_paths(&real, self.extra_patterns));
+            let ignored = checkout::is_root(&real).then(|| Ignored::list(&real, self.extra_names));
             checkouts.push(ignored.transpose()?);
         }
         Ok(())
@@ -143,6 +141,12 @@ impl Selection {
         let files = self.git.as_deref().unwrap_or_default();
         ignore::excludes(files, real, is_directory) == Some(true)
     }
+}
+
+/// Whether Git ignores `path`. If Git is unavailable or fails, uses the `.gitignore` files of the project in `base`.
+pub(crate) fn is_git_ignored(base: &Path, path: &Path) -> bool {
+    // Only Git knows the tracked files and the user's global rules.
+    checkout::is_ignored(path).unwrap_or_else(|| is_in_gitignore(base, path))
 }
 
 /// Whether `.gitignore` files exclude a file, for a job file in the directory `base`.

@@ -282,27 +282,15 @@ fn findings(root: &TempDir, paths: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn credentials_are_reported_unless_git_tracks_them() {
-    let root = directory(&[
-        ".env.local",
-        ".env.example",
-        "tracked.key",
-        "own/client_secret_1.json",
-        "own/token.py",
-        "own/ca.pem",
-    ]);
-    write(&root, "own/tls.pem", "-----BEGIN EC PRIVATE KEY-----\n");
-    write(&root, ".gitignore", ".env*\n/own/\n");
-    let expected = [".env.local, own/client_secret_1.json, own/tls.pem"];
-    let without_repository = format!("{}, tracked.key", expected[0]);
-    assert_eq!(findings(&root, &["."]), [without_repository]);
-    let mut git = std::process::Command::new("git");
-    if git.args(["init", "-q"]).arg(root.path()).status().is_ok() {
-        fs::remove_file(root.path().join(".gitignore")).unwrap();
-        let mut git = std::process::Command::new("git");
-        let added = git.args(["add", "tracked.key"]).current_dir(&root).status();
-        assert!(added.unwrap().success());
-        assert_eq!(findings(&root, &["."]), expected);
+fn suspect_names_are_reported_unless_git_tracks_them() {
+    let root = directory(&["tracked.key", "own/client_secret_1.json", "own/token.py"]);
+    assert_eq!(
+        findings(&root, &["."]),
+        ["own/client_secret_1.json, tracked.key"]
+    );
+    if clean_tests::has_git() {
+        clean_tests::shell(root.path(), "git init -q; git add tracked.key");
+        assert_eq!(findings(&root, &["."]), ["own/client_secret_1.json"]);
     }
 }
 

@@ -288,6 +288,43 @@ impl Tree {
         Ok(found)
     }
 
+    /// Returns those of the `absent` local files that would be packed if they existed and Git tracked them. They are
+    /// sorted, and relative to the source.
+    pub(super) fn selected_among(&self, absent: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
+        let tree = Self {
+            uses_gitignore: false,
+            omits_dependencies: self.omits_dependencies && !self.uses_gitignore,
+            ..self.clone()
+        };
+        tree.selected_below(Path::new(""), absent, &mut tree.selection()?)
+    }
+
+    fn selected_below(
+        &self,
+        directory: &Path,
+        files: &[PathBuf],
+        selection: &mut Selection,
+    ) -> Result<Vec<PathBuf>, String> {
+        selection.enter(&self.source.join(directory), &self.name.join(directory))?;
+        let (depth, mut found) = (directory.iter().count(), Vec::new());
+        for group in files.chunk_by(|a, b| a.iter().nth(depth) == b.iter().nth(depth)) {
+            let child = PathBuf::from_iter(group[0].iter().take(depth + 1));
+            let (source, is_directory) = (self.source.join(&child), child != group[0]);
+            let name = self.name.join(&child);
+            let choice = selection.choose(&source, &name, is_directory, Inclusion::Included);
+            if choice == Inclusion::Excluded || self.excluded.contains(&self.target.join(&child)) {
+                continue;
+            }
+            if is_directory {
+                found.extend(self.selected_below(&child, group, selection)?);
+            } else {
+                found.push(source);
+            }
+        }
+        selection.leave();
+        Ok(found)
+    }
+
     /// Returns the ignore files that apply from outside the tree.
     fn selection(&self) -> Result<Selection, String> {
         let mut selection = Selection::new(&self.source, self.job_file.clone());

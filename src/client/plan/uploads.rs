@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 /// Adds the warnings that no earlier job has, or rejects the uploads.
 pub(crate) fn check(session: &mut Session<'_, '_>, mut step: Step) -> Outcome<Step> {
     session.archives.is_planned = true;
+    // Also for an unchanged job, which may already have such an upload.
+    files::check_selection(&step.job)?;
     if step.action.is_change() {
         step.warnings.extend(files::review(session, &step.job)?);
         step.warnings.extend(newly_ignored_warning(session, &step));

@@ -5,8 +5,11 @@ use crate::security::https::start_self_signed;
 use aurora_client::context::{Context, RealTime, Settings};
 use aurora_client::transport::http::HttpTransport;
 use aurora_client::transport::scheduler::Transport;
-use aurora_harness::world::{World, role};
-use std::fs::{self, File};
+use aurora_harness::world::{World, role, text};
+use aurora_testkit::require_program;
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
 struct Project {
     world: World,
@@ -94,6 +97,69 @@ fn files_are_uploaded_once_and_shown_in_diffs() {
     );
     fs::write(project.world.path("project/.auroraignore"), "big\r\n").unwrap();
     assert!(!project.run("update start", 0).contains("Uploaded"));
+}
+
+#[test]
+fn untracked_env_file_stops_every_command_that_uploads() {
+    let project = start("job-private-files", &[]);
+    project.write("");
+    fs::write(project.world.path("project/app/.env"), "A=1").unwrap();
+    let file = project
+        .world
+        .path("project/web.aurora")
+        .display()
+        .to_string();
+    let plan = || project.world.client(&["deploy", "--dry-run", &file]);
+    for fields in [
+        "files='app'",
+        "build=Build('true', inputs='app', output='out')",
+    ] {
+        project.write(fields);
+        let expected = ["\n  app/.env\n", ".auroraignore", "add its path to `files`"];
+        assert_contains(&project.run("job create", 4), &expected);
+        let output = plan();
+        assert_eq!(output.status.code(), Some(4));
+        assert_contains(&String::from_utf8_lossy(&output.stderr), &expected);
+    }
+    project.write("files=['app', 'app/.env']");
+    assert_contains(&project.run("job create", 0), &["Uploaded app/.env"]);
+}
+
+#[test]
+fn old_git_keeps_ignored_files_of_an_untracked_directory_at_home() {
+    let Some(git) = require_program("git") else {
+        return;
+    };
+    let project = start("job-old-git", &[]);
+    let world = &project.world;
+    project.write("files=Files('.', gitignore=True)");
+    fs::write(world.path("project/.gitignore"), "*.csv").unwrap();
+    fs::write(world.path("project/app/customers.csv"), "jane").unwrap();
+    let init = Command::new(&git)
+        .args(["init", "-q"])
+        .arg(world.path("project"))
+        .status();
+    assert!(init.unwrap().success());
+    // Git 2.30 answers this command with nothing here, because it does not enter the untracked directory.
+    let script = format!(
+        "#!/bin/sh\ncase \"$*\" in *ls-files*--ignored*--directory*) exit;; esac\nexec '{}' \"$@\"\n",
+        git.display()
+    );
+    fs::create_dir_all(world.path("old")).unwrap();
+    fs::write(world.path("old/git"), script).unwrap();
+    fs::set_permissions(world.path("old/git"), Permissions::from_mode(0o755)).unwrap();
+    let file = world.path("project/web.aurora").display().to_string();
+    let mut command = world.client_command(&["deploy", "--dry-run", "--list-files", &file]);
+    let path = format!(
+        "{}:{}",
+        world.path("old").display(),
+        std::env::var("PATH").unwrap()
+    );
+    let plan = text(&command.env("PATH", path).output().unwrap());
+    assert!(
+        plan.contains("app/main.sh") && !plan.contains("customers"),
+        "{plan}"
+    );
 }
 
 #[test]

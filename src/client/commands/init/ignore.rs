@@ -1,8 +1,9 @@
 //! Extends `.auroraignore`, which applies on top of what Git ignores.
 
 use super::project::Project;
-use super::tree::{Tree, file_contains, file_name, regex};
+use super::tree::{Tree, file_contains, file_name};
 use crate::args::default_file::is_file;
+use crate::files::is_example;
 use aurora_base::config_file;
 use aurora_protocol::inspection::SQLITE_JOURNALS;
 use std::collections::BTreeSet;
@@ -62,7 +63,7 @@ pub(super) fn write(project: &mut Project, tree: &Tree) -> io::Result<()> {
         (!paths.is_empty()).then(|| format!("{heading}: {}", paths.join(" ")))
     };
     let env_files = tree.files.iter().map(String::as_str);
-    let env_files = env_files.filter(|it| is_env_file(it) && !is_example(it));
+    let env_files = env_files.filter(|it| is_env_file(it) && !is_example(file_name(it)));
     let private = env_files.chain(databases.iter().copied());
     let (uploaded, local) = private.partition(|it| tree.committed.contains(*it));
     project.urgent_notes.extend(describe(
@@ -97,10 +98,6 @@ fn placeholders(directory: &str, tree: &Tree) -> Vec<String> {
 
 fn is_env_file(path: &str) -> bool {
     path.ends_with(".env") || file_name(path).starts_with(".env.")
-}
-
-fn is_example(path: &str) -> bool {
-    regex(r"\b(dist|example|sample|template)\b").is_match(file_name(path))
 }
 
 /// Returns the pattern that matches only this path.
