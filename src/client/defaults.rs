@@ -70,7 +70,9 @@ impl Session<'_, '_> {
         let has_default_environment = given.environment.is_none()
             && keys.iter().any(|it| it.environment == LoadedKey::MISSING);
         let mut roles = std::collections::BTreeMap::new();
+        let mut with_default_role = Vec::new();
         for key in &mut keys {
+            let has_default_role = given.role.is_none() && key.role == LoadedKey::MISSING;
             if key.cluster == LoadedKey::MISSING {
                 key.cluster = given
                     .cluster
@@ -95,10 +97,12 @@ impl Session<'_, '_> {
                     )));
                 }
             }
+            with_default_role.extend(has_default_role.then(|| key.clone()));
         }
         jobfile::complete_keys(file, &keys, request, &mut self.hooks.loader)
             .map_err(|it| load_error(&it))?;
         file.has_default_environment = has_default_environment;
+        file.with_default_role = with_default_role;
         Ok(())
     }
 

@@ -18,6 +18,8 @@ pub(crate) struct Loaded {
     pub jobs: Vec<(ClusterJob, LoadedJob)>,
     /// The batch jobs to run in any case.
     pub rerun: BTreeSet<ClusterJob>,
+    /// The jobs whose role neither the file nor the command names.
+    pub with_default_role: Vec<LoadedKey>,
 }
 
 /// Evaluates the file once and returns the selected jobs in file order. Other jobs may be invalid.
@@ -88,6 +90,7 @@ pub(crate) fn jobs(session: &mut Session<'_, '_>, args: &Deploy) -> Outcome<Load
         application,
         jobs: jobs.into_iter().map(with_tier).collect::<Result<_, _>>()?,
         rerun,
+        with_default_role: file.with_default_role,
     })
 }
 

@@ -139,6 +139,8 @@ pub(crate) struct Step {
     pub application: Option<Application>,
     /// The application of the job file, for the checks of a plan.
     pub application_name: Option<String>,
+    /// Whether neither the file nor the command names the job's role.
+    pub has_default_role: bool,
     /// Update settings to store for a version that stays current.
     pub new_settings: Option<JobUpdateSettings>,
     /// Whether the job starts with an empty data directory in place of an earlier one.
@@ -187,6 +189,7 @@ impl Step {
             deploy_id: None,
             siblings: Vec::new(),
             application_name: None,
+            has_default_role: false,
             remaining: Vec::new(),
             hands_over_domain: false,
             started_update: None,
@@ -221,6 +224,7 @@ impl Step {
             deploy_id: self.deploy_id.clone(),
             siblings: self.siblings.clone(),
             application_name: self.application_name.clone(),
+            has_default_role: self.has_default_role,
             ..Self::new(self.key.clone(), self.job.clone())
         };
         let mut update = active(session, &step.key)?;
@@ -340,6 +344,7 @@ impl Step {
             message: None,
             siblings: self.siblings.clone(),
             remaining: self.remaining.clone(),
+            has_default_role: self.has_default_role,
         }
     }
 

@@ -118,33 +118,40 @@ impl Api {
     }
 }
 
-/// Returns the warning for a job that would create the application `name`, although another role runs an application of
-/// that name with such a job.
-pub(super) fn second_copy_warning(tables: &Tables, job: &JobKey, name: &str) -> Option<String> {
-    let mut original = None;
-    for record in tables.stored_records() {
-        let key = record.key();
-        if key.environment() != job.environment()
-            || *record.state() == JobState::Killed
-            || record.application().is_none_or(|it| it.name != name)
-        {
-            continue;
-        }
-        if key.role() == job.role() {
-            return None;
-        }
-        if key.name() == job.name() {
-            original.get_or_insert(key);
-        }
+/// Rejects a new job whose role is only a default, if another role has that job in an application of the same name.
+///
+/// This applies whether or not the caller may read the other job. It reveals only that job's role.
+pub(super) fn check_second_copy(
+    tables: &Tables,
+    job: &JobKey,
+    deployment: &Deployment,
+) -> Result<(), respond::Rejection> {
+    let application = deployment.application.as_ref();
+    let name = application.and_then(|it| it.name.as_deref());
+    let Some(name) = name.filter(|_| deployment.has_default_role) else {
+        return Ok(());
+    };
+    if tables
+        .job_record(job)
+        .is_some_and(|it| *it.state() != JobState::Killed)
+    {
+        return Ok(());
     }
-    let original = original?;
-    Some(format!(
-        "the application '{name}' already has the job {original}, and this would start a second copy under the role \
-         {}. To update that application instead, set role='{}' in the job file, and deploy as that user; see \
-         \"Share a role\" in remote.md",
-        job.role(),
-        original.role()
-    ))
+    let original = tables.stored_records().find(|it| {
+        (it.key().environment(), it.key().name()) == (job.environment(), job.name())
+            && *it.state() != JobState::Killed
+            && it.application().is_some_and(|it| it.name == name)
+    });
+    let Some(original) = original else {
+        return Ok(());
+    };
+    let (own, other) = (job.role(), original.key().role());
+    Err(respond::invalid(format!(
+        "The role {other} already runs the application '{name}'. The job file names no role, so this would start a \
+         second copy as {own}, with its own cron runs and data. To update the existing application, set \
+         role='{other}' in the job file, and deploy as that user; see \"Share a role\" in remote.md. For a separate \
+         copy, set role='{own}'."
+    )))
 }
 
 pub(super) fn check_job_count(count: usize) -> Result<(), respond::Rejection> {

@@ -1,10 +1,8 @@
 //! `populateJobConfig` with `dryRun`: the checks of submitting a job, without submitting it.
 
 use super::Api;
-use super::application::second_copy_warning;
 use super::respond::{self, ReadResult};
 use aurora_base::clock;
-use aurora_engine::check_port_conflicts;
 use aurora_engine::command::{Command, UpdateCommand};
 use aurora_engine::view::{Forecast, Remedy};
 use aurora_model::{JobKey, TaskConfig, UNSECURE};
@@ -23,7 +21,6 @@ impl Api {
         let description = without_files(description);
         let job = self.validate_job(&description)?;
         let (task, count) = (Arc::clone(&job.task), job.instance_count);
-        let second_copy = self.check_second_copy(&task, args)?;
         let command = self.submission(job, description, args)?;
         let deployment = Deployment {
             siblings: args.deployment.clone().unwrap_or_default().siblings,
@@ -48,37 +45,12 @@ impl Api {
             FindingKind::Domain.with(crate::health::domains::plan_warning(&tables, &task, count)),
             FindingKind::Database.with(files.warning),
             FindingKind::TakenOver.with(files.taken_over),
-            FindingKind::SecondCopy.with(second_copy),
         ];
         Ok(respond::found(PopulateJobResult {
             misfit,
             misfit_reason,
             ..PopulateJobResult::of_findings(findings.into_iter().flatten().collect())
         }))
-    }
-
-    /// Returns the warning about a second copy of an application. If the job's ports are taken, the rejection includes
-    /// that warning, because the usual remedy, choosing another port, would start the copy.
-    pub(super) fn check_second_copy(
-        &self,
-        task: &TaskConfig,
-        args: &PopulateJobConfig,
-    ) -> Result<Option<String>, respond::Rejection> {
-        let application = args
-            .deployment
-            .as_ref()
-            .and_then(|it| it.application.as_ref());
-        let name = application.and_then(|it| it.name.as_deref());
-        let tables = self.scheduler.tables();
-        let Some(warning) = name.and_then(|it| second_copy_warning(&tables, &task.job, it)) else {
-            return Ok(None);
-        };
-        match check_port_conflicts(&tables, task, |_| true) {
-            Ok(()) => Ok(Some(warning)),
-            Err(conflict) => Err(respond::invalid(format!(
-                "Note that {warning}. If this is another project: {conflict}"
-            ))),
-        }
     }
 
     /// Returns what keeps `count` instances from being placed, with a description.

@@ -1,5 +1,6 @@
 //! Methods that read tasks, quotas and tiers.
 
+use super::application::check_second_copy;
 use super::query::{fetch, non_blank, show, task_query};
 use super::respond::{self, Listing, ReadResult};
 use super::{Api, redact};
@@ -149,7 +150,9 @@ impl Api {
             message: format!("Invalid configuration: {invalid}"),
             ..invalid
         })?;
-        self.check_second_copy(&job.task, args)?;
+        if let Some(deployment) = &args.deployment {
+            check_second_copy(&self.scheduler.tables(), &job.key, deployment)?;
+        }
         self.check_exposed_ports(&job.task)?;
         self.resolve_secrets(&mut job.task).await?;
         Ok(respond::found(PopulateJobResult {

@@ -2,7 +2,7 @@
 
 use super::plans::{active, assert_has, await_status, command, deploy, key, read, run, started};
 use crate::images::image_jobs::write_jobs;
-use aurora_harness::world::{AURORA, World, free_port, role, text, wait};
+use aurora_harness::world::{AURORA, World, role, text, wait};
 use serde_json::{Value, json};
 use std::fs;
 use std::process::Stdio;
@@ -403,29 +403,56 @@ fn plan_warns_about_empty_data_and_the_migration_that_it_skips() {
 }
 
 #[test]
-fn plan_points_out_a_second_copy_under_another_role() {
-    let world = started("second-copy");
-    let port = free_port();
-    let deploy_as = |role: &str, application: &str, fields: &str, flag: &str| {
+fn second_copy_of_an_application_needs_a_stated_role() {
+    let mut world = World::new("second-copy");
+    let ini = "[users]\nann = pw, ann\nbob = pw, bob\n[roles]\n\
+               ann = thrift.AuroraSchedulerManager:*:ann\nbob = thrift.AuroraSchedulerManager:*:bob\n";
+    fs::write(world.path("security.ini"), ini).unwrap();
+    world.flags = vec![
+        "-http_authentication_mechanism=BASIC".into(),
+        format!("-shiro_ini_path={}", world.path("security.ini").display()),
+        // Neither user may read the other's configuration.
+        "-public_reads=false".into(),
+    ];
+    world.start_scheduler();
+    world.wait_for_leader();
+    let deploy_as = |user: &str, application: &str, fields: &str, flags: &[&str], status| {
+        let netrc = format!("machine 127.0.0.1 login {user} password pw\n");
+        fs::write(world.path(".netrc"), netrc).unwrap();
         let source = format!(
             "application = '{application}'
-jobs = [Job(role='{role}', name='invoices', cron_schedule='0 3 1 1 *', command='true', {fields})]"
+jobs = [Job(name=it, cron_schedule='0 3 1 1 *', command='true', {fields}) for it in ['invoices', 'mail']]"
         );
-        text(&world.client(&["deploy", flag, &write_jobs(&world, &source)]))
+        let file = write_jobs(&world, &source);
+        let output = world.client(&[&["deploy", &file], flags].concat());
+        assert_eq!(output.status.code(), Some(status), "{}", text(&output));
+        text(&output)
     };
-    let (exposed, advice) = (format!("expose={port}"), format!("set role='{}'", role()));
-    assert!(!deploy_as(&role(), "billing", &exposed, "--yes").contains(&advice));
-    let plan = deploy_as("nobody", "billing", "", "--dry-run");
-    assert_has(&plan, &["second copy", &advice]);
-    let rejection = deploy_as("nobody", "billing", &exposed, "--dry-run");
-    assert_has(
-        &rejection,
-        &[&advice, "already exposed", "Nothing was changed"],
-    );
-    for fields in ["", &exposed] {
-        let unrelated = deploy_as("nobody", "other", fields, "--dry-run");
-        assert!(!unrelated.contains(&advice), "{unrelated}");
+    deploy_as("ann", "billing", "", &[], 0);
+    for flags in [
+        &[][..],
+        &["--dry-run"],
+        &["--json"],
+        &["--adopt"],
+        &["mail"],
+    ] {
+        let rejection = deploy_as("bob", "billing", "", flags, 10);
+        assert_has(
+            &rejection,
+            &["role='ann'", "role='bob'", "Nothing was changed"],
+        );
     }
-    run(&world, "job remove invoices", 0);
-    assert!(!deploy_as("nobody", "billing", "", "--dry-run").contains(&advice));
+    assert!(!run(&world, "status", 0).contains("bob"));
+    deploy_as("bob", "other", "", &["--dry-run"], 0);
+    deploy_as("bob", "billing", "environment='staging'", &["--dry-run"], 0);
+    // A copy of one job does not allow a copy of the others.
+    deploy_as("bob", "billing", "role='bob'", &["mail"], 0);
+    deploy_as("bob", "billing", "", &[], 10);
+    deploy_as("bob", "billing", "role='bob'", &[], 0);
+    // Once both copies exist, a deploy starts no further one.
+    for user in ["ann", "bob"] {
+        deploy_as(user, "billing", "timeout_secs=60", &[], 0);
+    }
+    run(&world, "job remove bob/prod/mail", 0);
+    deploy_as("bob", "billing", "", &[], 10);
 }

@@ -209,6 +209,7 @@ fn plan_all(
         step.is_rerun = file.rerun.contains(&key);
         step.siblings = key.sibling_names(&keys);
         step.application_name = Some(file.application.name.clone());
+        step.has_default_role = file.with_default_role.contains(&step.job.key);
         let planned = step.plan(session, (!args.dry_run).then_some(timeout), true);
         print_job_warnings(session, planned.as_ref().unwrap_or(&step), &mut warned);
         let planned = planned.and_then(|step| uploads::check(session, step));

@@ -108,6 +108,8 @@ pub struct JobFile {
     pub(crate) omits_keys: bool,
     /// Whether a job is in the default environment because neither it nor the command names one.
     pub(crate) has_default_environment: bool,
+    /// The jobs whose role is the caller's because neither they nor the command name one.
+    pub(crate) with_default_role: Vec<LoadedKey>,
     /// Error message to use if there are no jobs.
     pub(super) empty_message: &'static str,
 }
@@ -128,6 +130,7 @@ impl JobFile {
             application: None,
             omits_keys: false,
             has_default_environment: false,
+            with_default_role: Vec::new(),
             empty_message: "`jobs` is empty; list a job in it, or run 'aurora remove JOB' to remove a deployed one",
         };
         let mut backups = Vec::new();

@@ -26,6 +26,8 @@ thrift_struct! {
         7 siblings "siblings": list String,
         // The names of the jobs that the deploy has yet to change, including this job.
         8 remaining "remaining": list String,
+        // Nothing names the job's role, so it is that of the caller. Only `populateJobConfig` reads this.
+        9 has_default_role "hasDefaultRole": plain bool,
     }
 
     /// The arguments of `undoDeploy`. Only the listed jobs can be rolled back. Without a failure, the call is a revert.

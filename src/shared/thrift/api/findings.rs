@@ -14,10 +14,8 @@ thrift_enum! {
         Domain "DOMAIN" = 2,
         // Replacing the job's tasks would lose a database or other files.
         Database "DATABASE" = 3,
-        // Another role already runs the application.
-        SecondCopy "SECOND_COPY" = 4,
         // Lists the files of the running tasks that are copied into the job's new data directory.
-        TakenOver "TAKEN_OVER" = 5,
+        TakenOver "TAKEN_OVER" = 4,
     }
 
     /// How a plan shows a finding. A client treats an unknown value as a warning.
@@ -46,7 +44,7 @@ impl FindingKind {
     pub fn with(self, text: Option<String>) -> Option<Finding> {
         let severity = match self {
             Self::Build | Self::Isolation | Self::TakenOver => FindingSeverity::Note,
-            Self::Domain | Self::Database | Self::SecondCopy => FindingSeverity::Warning,
+            Self::Domain | Self::Database => FindingSeverity::Warning,
         };
         Some(Finding {
             kind: Some(self),
