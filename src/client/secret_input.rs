@@ -13,8 +13,17 @@ const INPUT_BYTES_MAX: usize = 2 * SecretText::BYTES_MAX + 6;
 /// The exit status of a command that was interrupted by Ctrl-C.
 const INTERRUPTED: u8 = 130;
 
-/// Reads all of stdin, or one hidden line if that is a terminal.
+/// Like [`read_or_empty`], for a credential, which cannot be empty.
 pub(crate) fn read(ctx: &mut Context<'_>, name: &str) -> Outcome<SecretText> {
+    let value = read_or_empty(ctx, name)?;
+    if value.0.is_empty() {
+        return Err(CommandError::parameter("The value is empty."));
+    }
+    Ok(value)
+}
+
+/// Reads all of stdin, or one hidden line if that is a terminal.
+pub(crate) fn read_or_empty(ctx: &mut Context<'_>, name: &str) -> Outcome<SecretText> {
     disable_core_dumps();
     let mut stdin = io::stdin().lock();
     if !stdin.is_terminal() {
@@ -132,6 +141,7 @@ mod tests {
         for (input, value) in [
             (&b"pw"[..], "pw"),
             (b"pw\n", "pw"),
+            (b"\xef\xbb\xbf\r\n", ""),
             (b"\xef\xbb\xbfpw\r\n", "pw"),
             (b" a\r\nb \n\n", " a\r\nb \n\n"),
             (b"a\r\nb\r\n", "a\r\nb\r\n"),
@@ -148,9 +158,7 @@ mod tests {
     #[test]
     fn invalid_values_are_rejected_with_cause() {
         for (input, cause) in [
-            (&b""[..], "empty"),
-            (b"\xef\xbb\xbf\r\n", "empty"),
-            (b"p\0w\0", "NUL"),
+            (&b"p\0w\0"[..], "NUL"),
             (b"\xe4", "not UTF-8"),
             (b"\xff\xfep", "not UTF-8"),
             (&vec![b'x'; SecretText::BYTES_MAX + 1], "64 KiB"),

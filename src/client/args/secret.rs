@@ -33,6 +33,9 @@ pub(crate) struct SecretSet {
     /// the secret, as [[CLUSTER/]ROLE/ENV/]NAME
     #[argh(positional, arg_name = "secret")]
     pub key: String,
+    /// store an empty value, without reading stdin
+    #[argh(switch)]
+    pub empty: bool,
     /// the environment (default: prod)
     #[argh(option, arg_name = "name")]
     pub environment: Option<String>,

@@ -106,18 +106,11 @@ fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
     let (cluster, key) = parse_key(session, &args.key, args.environment.as_deref())?;
     let name = full_name(&cluster, Some(&key));
     warn_if_unencrypted(session, &cluster)?;
-    // Another project may use the same name, such as `db`, and a replaced value cannot be read back.
-    if io::stdin().is_terminal() {
-        let used = stored_names(session, &cluster, &key, false).unwrap_or_default();
-        if key.name.iter().any(|it| used.contains(it)) {
-            session.ctx.warn(
-                "Jobs already use this secret, and get the new value with their next deploy. For another project, \
-                 press Ctrl-C and choose another name.",
-            );
-        }
-    }
-    let value = secret_input::read(session.ctx, &name)?;
-    warn_if_readable(session, "-");
+    let value = if args.empty {
+        SecretText(String::new())
+    } else {
+        read_value(session, &cluster, &key)?
+    };
     // `CLUSTER/ROLE/ENV` without a name has the form of `ROLE/ENV/NAME`.
     if let [first, _, _] = args.key.split('/').collect::<Vec<_>>()[..]
         && session.cluster(first).is_ok()
@@ -149,6 +142,33 @@ fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
         session.ctx.print_pretty(&json);
     }
     Ok(Exit::Ok)
+}
+
+fn read_value(
+    session: &mut Session<'_, '_>,
+    cluster: &str,
+    key: &SecretKey,
+) -> Outcome<SecretText> {
+    // Another project may use the same name, such as `db`, and a replaced value cannot be read back.
+    if io::stdin().is_terminal() {
+        let used = stored_names(session, cluster, key, false).unwrap_or_default();
+        if key.name.iter().any(|it| used.contains(it)) {
+            session.ctx.warn(
+                "Jobs already use this secret, and get the new value with their next deploy. For another project, \
+                 press Ctrl-C and choose another name.",
+            );
+        }
+    }
+    let name = full_name(cluster, Some(key));
+    let value = secret_input::read_or_empty(session.ctx, &name)?;
+    // A failed command in a pipe, or `echo` with an unset variable, gives the same input as an empty value.
+    if value.0.is_empty() {
+        return Err(CommandError::parameter(format!(
+            "The input is empty, so nothing was changed. To store an empty value, run: aurora secret set --empty {name}"
+        )));
+    }
+    warn_if_readable(session, "-");
+    Ok(value)
 }
 
 fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {

@@ -10,10 +10,17 @@ use std::collections::BTreeSet;
 const NOT_AN_ASSIGNMENT: &str = "expected NAME=VALUE; put a value of several lines in quotes";
 const UNKNOWN_REFERENCE: &str = "only ${NAME} of an earlier line can be expanded; put the value in single \
      quotes to keep it as it is";
+const BASE64_TAIL: &str = "this may be the end of the base64 value on the previous line; put that whole value in \
+     quotes, or write NAME='' for an empty value";
+const ESCAPED_REFERENCE: &str = "programs disagree on a backslash before $NAME without quotes; put the value in \
+     single quotes to keep it as it is, or in double quotes to use \\$ for a dollar sign";
 const EXPANDED: &str = "has a $NAME that is replaced with the value of an earlier line; write ${NAME} if that is \
      intended, or put the value in single quotes";
 const NOT_EXPANDED: &str = "has a $NAME that is kept as it is, because no earlier line sets it; put the value in \
      single quotes if that is intended";
+
+/// The shortest line at which common tools wrap base64.
+const BASE64_WIDTH_MIN: usize = 60;
 
 /// An assignment.
 pub struct Variable {
@@ -22,7 +29,7 @@ pub struct Variable {
     pub line: usize,
 }
 
-/// The variables of a file that have a value, in file order.
+/// The variables of a file, in file order.
 #[derive(Default)]
 pub struct EnvFile {
     pub variables: Vec<Variable>,
@@ -43,12 +50,6 @@ pub fn parse(text: &str) -> Result<EnvFile, ParseError> {
             added.map_err(|reason| ParseError::new(line, reason))?;
         }
     }
-    for Variable { line, .. } in file.variables.iter().filter(|it| it.value.0.is_empty()) {
-        file.warnings.push(format!(
-            "line {line} is skipped, because a secret cannot be empty"
-        ));
-    }
-    file.variables.retain(|it| !it.value.0.is_empty());
     Ok(file)
 }
 
@@ -68,21 +69,22 @@ impl EnvFile {
         let (["export", name] | [name]) = Vec::from_iter(left.split_whitespace())[..] else {
             return Err(NOT_AN_ASSIGNMENT);
         };
-        if !is_identifier(name) || self.is_base64_tail(text.trim_end(), line) {
+        if !is_identifier(name) {
             return Err(NOT_AN_ASSIGNMENT);
+        }
+        if self.is_base64_tail(text.trim_end(), line) {
+            return Err(BASE64_TAIL);
         }
         let mut chars = right.trim_start().chars();
         let value = SecretText(match chars.next() {
-            Some('\'') => quoted('\'', chars.as_str(), more)?,
+            Some(quote @ ('\'' | '`')) => quoted(quote, chars.as_str(), more)?,
             Some('"') => self.expand(&quoted('"', chars.as_str(), more)?, true, line)?,
-            Some('`' | '“' | '”' | '„' | '‘' | '’') => {
+            Some('“' | '”' | '„' | '‘' | '’') => {
                 return Err("quote the value with ' or \"");
             }
             _ => self.expand(unquoted(right)?, false, line)?,
         });
-        if !value.0.is_empty() {
-            value.check().map_err(InvalidSecret::as_str)?;
-        }
+        value.check().map_err(InvalidSecret::as_str)?;
         if let Some(at) = self.variables.iter().position(|it| it.name == name) {
             let earlier = self.variables.remove(at).line;
             self.warnings.push(format!(
@@ -97,12 +99,16 @@ impl EnvFile {
     /// Returns whether a line is the padded end of a wrapped base64 value, which also has the form `NAME=`.
     fn is_base64_tail(&self, text: &str, line: usize) -> bool {
         let data = text.trim_end_matches('=');
-        let follows_value = self
-            .variables
-            .last()
-            .is_some_and(|it| it.line + 1 == line && !it.value.0.is_empty());
+        let is_base64 = |text: &str| {
+            text.chars()
+                .all(|it| it.is_ascii_alphanumeric() || "+/-_".contains(it))
+        };
+        let follows_full_line = self.variables.last().is_some_and(|it| {
+            it.line + 1 == line && it.value.0.len() >= BASE64_WIDTH_MIN && is_base64(&it.value.0)
+        });
         let is_mixed_case = data.contains(char::is_lowercase) && data.contains(char::is_uppercase);
-        follows_value && is_identifier(data) && (is_mixed_case || text.ends_with("=="))
+        let is_padded = is_base64(data) && text.len().is_multiple_of(4);
+        follows_full_line && is_padded && (is_mixed_case || text.ends_with("=="))
     }
 
     /// Expands references to earlier variables, and the escapes of a value in double quotes.
@@ -127,6 +133,12 @@ impl EnvFile {
                     Some(escaped @ ('"' | '\\' | '$' | '`')) => value.push(escaped),
                     Some(other) => value.extend(['\\', other]),
                 },
+                '\\' if rest.strip_prefix('$').is_some_and(|it| {
+                    it.starts_with('{') || value_of(split_name(it).0).is_some()
+                }) =>
+                {
+                    return Err(ESCAPED_REFERENCE);
+                }
                 '$' if rest.starts_with(['{', '(']) => {
                     let reference = rest.strip_prefix('{').and_then(|it| it.split_once('}'));
                     let (name, rest) = reference.ok_or(UNKNOWN_REFERENCE)?;
@@ -134,8 +146,7 @@ impl EnvFile {
                     chars = rest.chars();
                 }
                 '$' => {
-                    let end = rest.find(|it: char| !it.is_ascii_alphanumeric() && it != '_');
-                    let (name, rest) = rest.split_at(end.unwrap_or(rest.len()));
+                    let (name, rest) = split_name(rest);
                     if let Some(earlier) = value_of(name) {
                         value.push_str(earlier);
                         ambiguities.insert(EXPANDED);
@@ -161,13 +172,24 @@ impl EnvFile {
     }
 }
 
+/// Splits the text after a `$` at the end of the name.
+fn split_name(text: &str) -> (&str, &str) {
+    let end = text.find(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+    text.split_at(end.unwrap_or(text.len()))
+}
+
 /// Returns a value without its comment and surrounding whitespace.
 fn unquoted(text: &str) -> Result<&str, &'static str> {
-    let mut before_marks = text.match_indices('#').map(|(at, _)| text.split_at(at).0);
-    let value = before_marks
-        .find(|it| it.ends_with(char::is_whitespace))
-        .unwrap_or(text)
-        .trim();
+    // Invisible spaces at the end of the line must not cut the last character off a password such as `abc#`.
+    let text = text.trim_end();
+    let mut marks = text.match_indices('#').map(|(at, _)| text.split_at(at));
+    let comment = marks.find(|(before, after)| {
+        before.ends_with(char::is_whitespace)
+            || after
+                .trim_start_matches('#')
+                .starts_with(char::is_whitespace)
+    });
+    let value = comment.map_or(text, |(before, _)| before).trim();
     if value.ends_with('\\') {
         return Err("the line ends with a backslash; put the value in quotes");
     }
@@ -209,7 +231,6 @@ mod tests {
         for (text, expected) in [
             ("# note\n\n  export\tA = two words # note\r\n", "two words"),
             ("A=a#b=c\\n", "a#b=c\\n"),
-            ("A=#fff\nEMPTY=\nB= # none", "#fff"),
             ("A=' ${B} \\n # ' # note", " ${B} \\n # "),
             (r#"A="a\n\"b\"\\\$\d""#, "a\n\"b\"\\$\\d"),
             ("A=\"a \r\n# b\r\n\r\nC=d\r\n\"\r\n", "a \n# b\n\nC=d\n"),
@@ -218,6 +239,65 @@ mod tests {
         ] {
             let last = parse(text).unwrap().variables.pop().unwrap();
             assert_eq!((&*last.name, &*last.value.0), ("A", expected), "{text}");
+        }
+    }
+
+    fn value_of(text: &str) -> String {
+        let last = parse(text).expect(text).variables.pop().expect(text);
+        last.value.0
+    }
+
+    #[test]
+    fn number_sign_beside_a_space_starts_a_comment() {
+        for (text, expected) in [
+            ("A=4# one for each core", "4"),
+            ("A=4#\tnote", "4"),
+            ("A=4## note", "4"),
+            ("A=4 #note", "4"),
+            ("A=# note", ""),
+            ("A= #fff", ""),
+            ("A=#fff# white", "#fff"),
+            ("A=#fff", "#fff"),
+            ("A=abc#def ghi", "abc#def ghi"),
+            ("A=abc#", "abc#"),
+            ("A=abc# \r\n", "abc#"),
+            ("A='a# b'# note", "a# b"),
+        ] {
+            assert_eq!(value_of(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn backticks_quote_literally() {
+        assert_eq!(
+            value_of("B=x\nA=` it's \"${B}\" \\n # ` # note"),
+            " it's \"${B}\" \\n # "
+        );
+        assert_eq!(value_of("A=`one\r\nC=two`"), "one\nC=two");
+        assert_eq!(value_of("A=a`b`"), "a`b`");
+    }
+
+    #[test]
+    fn empty_value_is_a_value() {
+        let key = "k".repeat(64);
+        let text =
+            format!("A=\nB=''\nC=\"\"\nD=``\nE=${{A}}\nF=old\nmailKey=\nF= \nKEY={key}\nAPI_KEY=");
+        let file = parse(&text).unwrap();
+        let empty = file.variables.iter().filter(|it| it.value.0.is_empty());
+        let names = Vec::from_iter(empty.map(|it| &*it.name));
+        assert_eq!(names, ["A", "B", "C", "D", "E", "mailKey", "F", "API_KEY"]);
+        assert_eq!(
+            file.warnings,
+            ["line 8 replaces line 6, which has the same name"]
+        );
+    }
+
+    #[test]
+    fn backslash_without_quotes_is_text_unless_a_reference_follows() {
+        assert_eq!(value_of(r"A=a\$b\c"), r"a\$b\c");
+        for value in [r"\$B", r"\${B}"] {
+            let error = parse(&format!("B=x\nA={value}")).err().expect(value);
+            assert_eq!(error.to_string(), format!("line 2: {ESCAPED_REFERENCE}"));
         }
     }
 
@@ -242,8 +322,10 @@ mod tests {
     fn messages_have_the_line_but_none_of_its_text() {
         for line in [
             "hush",
-            "hushX=",
-            "hush==",
+            "hushXYZ=",
+            "hushxy==",
+            "B: hush",
+            "B=`hush",
             "a/hush=1",
             "B=\"hush",
             "B='hush'hush",
@@ -253,7 +335,7 @@ mod tests {
             "B=“hush”",
             "B=hush\0",
         ] {
-            let error = parse(&format!("A=hush\n{line}\n"))
+            let error = parse(&format!("A={}\n{line}\n", "hush".repeat(16)))
                 .err()
                 .expect(line)
                 .to_string();
@@ -263,6 +345,6 @@ mod tests {
             );
         }
         let warnings = parse("hush=1\nhush=").unwrap().warnings;
-        assert!(warnings.len() == 2 && !warnings.concat().contains("hush"));
+        assert!(warnings.len() == 1 && !warnings.concat().contains("hush"));
     }
 }

@@ -29,9 +29,11 @@ impl Repository {
     /// # Errors
     ///
     /// The address or the password is missing.
-    pub fn new(variables: BTreeMap<String, String>) -> Result<Self, Error> {
+    pub fn new(mut variables: BTreeMap<String, String>) -> Result<Self, Error> {
+        // To restic, an empty variable is an unset one. The same holds for those of SFTP.
+        variables.retain(|_, value| !value.is_empty());
         for name in [Self::ADDRESS, Self::PASSWORD] {
-            if variables.get(name).is_none_or(String::is_empty) {
+            if !variables.contains_key(name) {
                 return Err(Error::new(
                     BackupFault::Settings,
                     format!("{name} is missing"),

@@ -976,6 +976,14 @@ fn init_gives_secrets_the_name_of_the_application() {
                 &[development, (".env.production", "KEY=b")],
                 &["Secret('case1-KEY')", "!TOKEN"],
             ),
+            (
+                &[(".env.production", "KEY=b\nmailKey=\nADMIN=# off")],
+                &["Secret('case2-mailKey')", "Secret('case2-ADMIN')"],
+            ),
+            (
+                &[(".env", "DEBUG=\nTOKEN=")],
+                &["'DEBUG': ''", "Secret('case3-TOKEN')"],
+            ),
         ],
     );
 }

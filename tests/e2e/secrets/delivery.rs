@@ -256,7 +256,6 @@ fn secrets_reach_tasks_survive_rotation_and_rollback_and_leak_nowhere() {
         );
     }
     assert!(fail(&world, &format!("secret set {db} {MARK}"), "").contains("stdin"));
-    assert!(fail(&world, &format!("secret set {db}"), "\n").contains("empty"));
     assert!(set(&world, "one").contains("is now at version 1"));
     assert!(set(&world, "one").contains("is unchanged at version 1"));
     succeed(&world, &update, "");
@@ -342,6 +341,16 @@ fn cron_runs_get_the_scheduled_secret_also_after_a_failover() {
     assert_eq!(files_with(&world.dir, MARK), [] as [PathBuf; 0]);
 }
 
+/// Makes a backup, and returns its name.
+fn back_up(world: &World) -> String {
+    succeed(world, "admin scheduler_backup_now local", "");
+    let listed = succeed(world, "admin scheduler_list_backups local", "");
+    let name = listed
+        .lines()
+        .rfind(|it| it.starts_with("scheduler-backup-"));
+    name.unwrap().to_owned()
+}
+
 /// Restores the backup into an empty log, and returns the command's output.
 fn restore(world: &mut World, backup: &str) -> String {
     world.kill_scheduler();
@@ -367,12 +376,7 @@ fn restore_needs_the_replica_key_or_the_secrets_again() {
     set(&world, "one");
     succeed(&world, &format!("job create {} web.aurora", key("web")), "");
     await_starts(&world, &["one"]);
-    succeed(&world, "admin scheduler_backup_now local", "");
-    let listed = succeed(&world, "admin scheduler_list_backups local", "");
-    let backup = listed
-        .lines()
-        .rfind(|it| it.starts_with("scheduler-backup-"))
-        .unwrap();
+    let backup = &back_up(&world);
     let remedy = format!("aurora secret set {}", key("db"));
 
     assert!(!restore(&mut world, backup).contains(&remedy));
@@ -535,4 +539,47 @@ fn prompt_warns_before_replacing_a_secret_in_use() {
     let job = "job('nightly', 'true', cron_schedule='0 3 * * *', env={'A': Secret('db')})";
     crate::deploy::plans::deploy(&world, job, &[], 0);
     assert!(contains(&set_at_prompt(&world, &name), "already use"));
+}
+
+#[test]
+fn empty_values_reach_variables_and_files_and_survive_a_restore() {
+    let mut world = World::new("job-secrets-empty");
+    world.start_all();
+    // As Windows saves it: UTF-16 with a byte order mark and CRLF, and no last line ending.
+    let lines = "\u{feff}WORKERS=4# one for each core\r\nTOKEN=# off\r\nMAIL=".encode_utf16();
+    fs::write(
+        world.path("values"),
+        Vec::from_iter(lines.flat_map(u16::to_le_bytes)),
+    )
+    .unwrap();
+    succeed(
+        &world,
+        &format!("secret import local/{}/devel values", role()),
+        "",
+    );
+    let explicit = format!("secret set --empty {}", key("db"));
+    for input in ["", "\n"] {
+        assert!(fail(&world, &format!("secret set {}", key("db")), input).contains(&explicit));
+    }
+    assert!(succeed(&world, &explicit, "").contains("is now at version 1"));
+    assert!(succeed(&world, &explicit, "").contains("is unchanged"));
+    let job = format!(
+        r#"
+line = 'echo "$WORKERS,${{TOKEN-unset}},${{MAIL-unset}},$URL,$(wc -c < key)" >> {}; exec sleep 1000'
+jobs = [Service(
+  cluster='local', role='{}', environment='devel', name='web', files=[Secret('db', file='key')],
+  env={{'URL': 'a{{{{secret[db]}}}}b', **{{it: Secret(it) for it in ['WORKERS', 'TOKEN', 'MAIL']}}}},
+  task=Task(processes=[Process(name='main', cmdline=line)], resources=Resources(cpu=0.1, ram=32*MB, disk=16*MB)),
+)]
+"#,
+        world.path("starts").display(),
+        role()
+    );
+    fs::write(world.path("web.aurora"), job).unwrap();
+    succeed(&world, &format!("job create {} web.aurora", key("web")), "");
+    await_starts(&world, &["4,,,ab,0"]);
+    let backup = back_up(&world);
+    assert!(!restore(&mut world, &backup).contains("secret set"));
+    restart(&world);
+    await_starts(&world, &["4,,,ab,0"; 2]);
 }

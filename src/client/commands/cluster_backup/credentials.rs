@@ -38,6 +38,8 @@ pub(super) fn read(
         Some(path) => from_file(ctx, path)?,
         None => from_environment(),
     };
+    // As for restic, an empty variable is an unset one.
+    variables.retain(|_, value| !value.is_empty());
     variables.insert(Repository::ADDRESS.to_owned(), address.to_owned());
     let has_ssh = [Repository::SSH_KEY, Repository::SSH_KNOWN_HOSTS]
         .iter()
@@ -68,7 +70,7 @@ pub(super) fn read(
 fn from_environment() -> Variables {
     let all = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    all.filter(|(name, value)| !value.is_empty() && PREFIXES.iter().any(|it| name.starts_with(it)))
+    all.filter(|(name, _)| PREFIXES.iter().any(|it| name.starts_with(it)))
         .collect()
 }
 

@@ -58,7 +58,10 @@ pub(super) fn add_variables(project: &mut Project, tree: &Tree) {
         let selects_server =
             SERVER_VARIABLES.contains(&name.as_str()) && !is_sqlite && !value.is_empty();
         project.has_database_server |= selects_server || server_url.is_match(&value);
-        project.variables.insert(name.clone(), value.clone());
+        // An empty value names no database, so the application's default must still get its `Data`.
+        if !value.is_empty() {
+            project.variables.insert(name.clone(), value.clone());
+        }
         if file == production_file(tree) {
             if name == "NODE_ENV" {
                 project.node_env = Some(value);
@@ -111,5 +114,5 @@ fn is_for_development(name: &str, value: &str) -> bool {
 }
 
 fn is_off(value: &str) -> bool {
-    ["0", "false", "no", "off"].contains(&value.to_lowercase().as_str())
+    ["", "0", "false", "no", "off"].contains(&value.to_lowercase().as_str())
 }

@@ -10,7 +10,6 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", self.as_str())]
 pub enum InvalidSecret {
-    Empty,
     Nul,
     TooLarge,
 }
@@ -18,7 +17,6 @@ pub enum InvalidSecret {
 impl InvalidSecret {
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::Empty => "The value is empty.",
             Self::Nul => {
                 "The value contains a NUL byte, which an environment variable cannot hold. Encode it with base64."
             }
@@ -41,9 +39,7 @@ impl SecretText {
     ///
     /// The error contains no part of the value.
     pub fn check(&self) -> Result<(), InvalidSecret> {
-        if self.0.is_empty() {
-            Err(InvalidSecret::Empty)
-        } else if self.0.len() > Self::BYTES_MAX {
+        if self.0.len() > Self::BYTES_MAX {
             Err(InvalidSecret::TooLarge)
         } else if self.0.contains('\0') {
             Err(InvalidSecret::Nul)
