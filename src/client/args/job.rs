@@ -233,7 +233,8 @@ pub(crate) struct KillAll {
 #[argh(
     subcommand,
     name = "restart",
-    example = "aurora job restart --batch-size=2 web"
+    example = "aurora job restart --batch-size=2 web",
+    example = "aurora job restart --new-secrets web"
 )]
 pub(crate) struct Restart {
     /// the job or some of its instances, as [[CLUSTER/]ROLE/ENV/]NAME[/INSTANCES]
@@ -242,6 +243,9 @@ pub(crate) struct Restart {
     /// same as --config
     #[argh(positional, arg_name = "config_file")]
     pub config_file: Option<PathBuf>,
+    /// apply the latest values of the job's secrets, in a new version that is watched and rolled back like a deploy
+    #[argh(switch)]
+    pub new_secrets: bool,
     /// number of instances to restart per batch (default: 1)
     #[argh(option, default = "1")]
     pub batch_size: u32,

@@ -27,7 +27,7 @@ pub(crate) struct JobVersions {
     pub job: JobName,
 }
 
-/// Redeploy an earlier version, with the current instance count and secret values.
+/// Redeploy an earlier version, with the current instance count.
 #[derive(FromArgs, ArgsInfo, Debug, PartialEq)]
 #[argh(
     subcommand,

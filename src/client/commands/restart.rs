@@ -1,12 +1,13 @@
 //! `aurora job restart`: a switch for a service whose deploys use one, and otherwise upstream's client-driven batches.
 
-use super::versions::{arguments, submit};
+use super::versions::{arguments, await_batch, finish, submit};
 use super::{check_limits, warn_about_sla_policy};
 use crate::args::Restart;
 use crate::convert;
 use crate::exit::{CommandError, Exit, Outcome};
 use crate::hooks::HookedCall;
 use crate::key::ClusterJob;
+use crate::names::status;
 use crate::plan::current::{current_settings, is_equivalent, versions};
 use crate::plan::notes::warn_about_files;
 use crate::render::name_instances;
@@ -21,11 +22,11 @@ use aurora_base::clock::Instant;
 use aurora_base::format;
 use aurora_model::InstanceRange;
 use aurora_thrift::api::{
-    ACTIVE_STATES, Response, ResponseCode, ResponseResult, RuntimeConfig, ScheduleStatus,
-    ScheduledTask,
+    ACTIVE_STATES, JobKind, JobState, Response, ResponseCode, ResponseResult, RuntimeConfig,
+    ScheduleStatus, ScheduledTask,
 };
 use aurora_thrift::service::{Request, RestartShards};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -36,6 +37,15 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
     check_limits(args.batch_size, args.max_total_failures)?;
     let config = args.config.as_ref().or(args.config_file.as_ref());
     session.read_hooks(key, config, &args.bind, args.read_json)?;
+    if args.new_secrets {
+        if spec.instances.is_some() || !args.has_default_pace() {
+            return Err(CommandError::usage(
+                "--new-secrets applies to the whole job, at the pace of its deploys. Omit the instances, --batch-size, \
+                 --watch-secs, --max-total-failures and --max-per-instance-failures.",
+            ));
+        }
+        return apply_secrets(session, args, key);
+    }
     let tasks = session.active_tasks(key)?;
     let active = instances_of(&tasks);
     if args.strict
@@ -54,21 +64,11 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
     // A job that uses only upstream's fields gets upstream's requests and output.
     if runtime_of(&tasks).is_some() {
         session.ctx.info(
-            "A restart applies no changes to the job file, its files or its secrets. For those, run 'aurora deploy'.",
+            "A restart applies no changes to the job file or its files, and new secret values only with --new-secrets.",
         );
         warn_about_files(session, key, wire_instances(&wanted))?;
     }
-    let values = json!({
-        "shards": wanted,
-        "restart_settings": {
-            "batch_size": args.batch_size,
-            "watch_secs": args.watch_secs,
-            "max_per_instance_failures": args.max_per_instance_failures,
-            "max_total_failures": args.max_total_failures,
-            "health_check_interval_seconds": args.healthcheck_interval_seconds,
-        },
-    });
-    session.hooked(&HookedCall::on_job("restart", key, values), |session| {
+    session.hooked(&hooked_call(args, key, json!(wanted)), |session| {
         let switches = spec.instances.is_none() && should_switch(session, args, key, &tasks)?;
         let notice = InterruptNotice::install();
         if switches {
@@ -92,6 +92,51 @@ pub(crate) fn restart(session: &mut Session<'_, '_>, args: &Restart) -> Outcome 
         .ctx
         .print(&format!("Job {key} restarted successfully"));
     Ok(Exit::Ok)
+}
+
+fn hooked_call(args: &Restart, key: &ClusterJob, instances: Value) -> HookedCall {
+    let mut values = json!({
+        "restart_settings": {
+            "batch_size": args.batch_size,
+            "watch_secs": args.watch_secs,
+            "max_per_instance_failures": args.max_per_instance_failures,
+            "max_total_failures": args.max_total_failures,
+            "health_check_interval_seconds": args.healthcheck_interval_seconds,
+        },
+    });
+    values["shards"] = instances;
+    HookedCall::on_job("restart", key, values)
+}
+
+/// Has the scheduler deploy the latest values of the job's secrets, and waits for the result.
+fn apply_secrets(session: &mut Session<'_, '_>, args: &Restart, key: &ClusterJob) -> Outcome {
+    session.ctx.report("job", key.to_string());
+    let before = status(session, key)?;
+    if before.kind == Some(JobKind::Service) {
+        warn_about_files(session, key, Vec::new())?;
+    }
+    session.hooked(&hooked_call(args, key, Value::Null), |session| {
+        let result = submit(session, key, &Request::ApplySecrets(arguments(key)))?;
+        if let Some(ResponseResult::StartJobUpdateResult(started)) = result {
+            let update = started
+                .key
+                .ok_or_else(|| CommandError::missing("update key"))?;
+            session.ctx.report("update", update.id.clone());
+            service::await_update(session, key, &update, timeouts::ROLLOUT)?;
+        } else if before.kind == Some(JobKind::Batch) {
+            let after = status(session, key)?;
+            let is_idle = matches!(after.state, Some(JobState::Stopped | JobState::Killed));
+            if after.version != before.version && !is_idle {
+                await_batch(session, key)?;
+            }
+        }
+        Ok(Response {
+            response_code: Some(ResponseCode::Ok),
+            ..Response::default()
+        })
+    })?;
+    session.open_job_page(key, args.open_browser)?;
+    finish(session, key)
 }
 
 /// Whether to restart the whole job with a switch. Warns if its deploys use one and this restart cannot.

@@ -17,6 +17,7 @@ use aurora_thrift::api::{
 };
 use aurora_thrift::service::{NoArguments, Request};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -141,6 +142,7 @@ fn set(session: &mut Session<'_, '_>, args: &SecretSet) -> Outcome {
     if session.ctx.json {
         session.ctx.print_pretty(&json);
     }
+    print_restart_commands(session, &[json]);
     Ok(Exit::Ok)
 }
 
@@ -235,6 +237,7 @@ fn import(session: &mut Session<'_, '_>, args: &SecretImport) -> Outcome {
         stored.push(store(session, &cluster, key, variable.value, &heading)?);
         session.ctx.report("secrets", stored.clone());
     }
+    print_restart_commands(session, &stored);
     Ok(Exit::Ok)
 }
 
@@ -363,15 +366,26 @@ fn store(
         "Secret {name} {state} version {}.",
         secret.version
     ));
-    if !secret.outdated_jobs.is_empty() {
-        let jobs: Vec<String> = secret.outdated_jobs.iter().map(job_name).collect();
-        let text = format!(
-            "Deploy these jobs to update them to this version: {}",
-            jobs.join(", ")
-        );
-        session.ctx.print(&text);
-    }
     Ok(json)
+}
+
+/// Prints one command for each job that has an earlier value of one of the `stored` secrets.
+fn print_restart_commands(session: &mut Session<'_, '_>, stored: &[Value]) {
+    let lists = stored
+        .iter()
+        .filter_map(|it| it["outdated_jobs"].as_array());
+    let jobs = BTreeSet::from_iter(lists.flatten().filter_map(Value::as_str));
+    if jobs.is_empty() || session.ctx.json {
+        return;
+    }
+    session
+        .ctx
+        .print("Jobs keep their values until you deploy them, or run:");
+    for job in jobs {
+        session
+            .ctx
+            .print(&format!("  aurora restart --new-secrets {job}"));
+    }
 }
 
 /// Returns the host of a URL if requests to it cross the network unencrypted.

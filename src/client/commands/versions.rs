@@ -151,7 +151,7 @@ pub(crate) fn start(session: &mut Session<'_, '_>, args: &JobStart) -> Outcome {
     let key = resolve(session, &args.job)?;
     let kind = status(session, &key)?.kind;
     await_free_instances(session, &key)?;
-    submit(session, &key, &start_request(&key, false))?;
+    submit(session, &key, &start_request(&key))?;
     match kind {
         Some(JobKind::Service) => service::await_running(session, &key, timeouts::ROLLOUT)?,
         Some(JobKind::Batch) => await_batch(session, &key)?,
@@ -183,9 +183,12 @@ pub(super) fn await_stop(session: &mut Session<'_, '_>, key: &ClusterJob) -> Out
     wait::await_temporary_kills(session, key, timeouts::JOB_STOP)
 }
 
-pub(super) fn start_request(key: &ClusterJob, keeps_secrets: bool) -> Request {
+pub(super) fn start_request(key: &ClusterJob) -> Request {
     let job = Some(convert::job_key(&key.job));
-    Request::StartJob(Box::new(StartJob { job, keeps_secrets }))
+    Request::StartJob(Box::new(StartJob {
+        job,
+        keeps_secrets: true,
+    }))
 }
 
 pub(super) fn arguments(key: &ClusterJob) -> Box<JobArguments> {
@@ -259,7 +262,7 @@ fn await_killed(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> 
     Err(CommandError::new(Exit::Timeout, message))
 }
 
-fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
+pub(super) fn await_batch(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
     if status(session, key)?.state != Some(JobState::Succeeded) {
         let tasks = session.all_tasks(key)?;
         // The count is 0 because instances that finished before a stop may have been pruned.

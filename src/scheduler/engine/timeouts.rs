@@ -125,7 +125,7 @@ pub(crate) const PRUNE_CONTINUE_DELAY: Duration = Duration::from_secs(1);
 pub(crate) const OLD_TASK_AGE: Duration = Duration::from_secs(2 * 86_400);
 /// Time for a client to read the outcome and the logs after the last task has terminated.
 pub(crate) const TEMPORARY_JOB_RETENTION: Duration = Duration::from_secs(600);
-/// How long after a deploy has changed a job its earlier secret values are kept, so that it can still be rolled back.
+/// How long after a change of a job its earlier secret values are kept, so that it can be rolled back or reverted.
 pub(crate) const REPLACED_SECRET_RETENTION: Duration = Duration::from_secs(86_400);
 /// After this time, a version from an interrupted deploy counts as established, and a failure of the next deploy does
 /// not roll it back.

@@ -429,4 +429,5 @@ service! {
     RestartJob(JobArguments) "restartJob" Job,
     UndoDeploy(UndoDeploy) "undoDeploy" Job,
     PlanRevert(RevertJob) "planRevert" Open,
+    ApplySecrets(JobArguments) "applySecrets" Job,
 }

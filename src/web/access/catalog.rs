@@ -16,10 +16,10 @@ struct Group {
 const GROUPS: [Group; 4] = [
     Group {
         service: "thrift.AuroraSchedulerManager",
-        methods: "abortJobUpdate addInstances createJob descheduleCronJob killTasks moveData pauseJobUpdate \
-            pulseJobUpdate removeData removeJob replaceCronTemplate restartJob restartShards resumeJobUpdate revertJob \
-            rollbackJobUpdate scaleJob scheduleCronJob setJobApplication startCronJob startJob \
-            startJobUpdate startRestore startRun stopJob taskCopy taskExec taskOutput uploadFiles",
+        methods: "abortJobUpdate addInstances applySecrets createJob descheduleCronJob killTasks moveData \
+            pauseJobUpdate pulseJobUpdate removeData removeJob replaceCronTemplate restartJob restartShards \
+            resumeJobUpdate revertJob rollbackJobUpdate scaleJob scheduleCronJob setJobApplication startCronJob \
+            startJob startJobUpdate startRestore startRun stopJob taskCopy taskExec taskOutput uploadFiles",
         part_count: 5,
         is_name: aurora_model::is_identifier,
     },

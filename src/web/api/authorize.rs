@@ -183,7 +183,7 @@ pub(super) fn job_key(request: &Request) -> Option<&JobKey> {
         Request::KillTasks(args) => args.job.as_ref(),
         Request::RemoveData(args) => args.job.as_ref(),
         Request::MoveData(args) => args.job.as_ref(),
-        Request::RestartJob(args) => args.job.as_ref(),
+        Request::RestartJob(args) | Request::ApplySecrets(args) => args.job.as_ref(),
         Request::RestartShards(args) => args.job.as_ref(),
         Request::StartBuild(args) => described(&args.description),
         Request::StartRestore(args) => args.job.as_ref(),
@@ -238,11 +238,15 @@ mod tests {
             "setSecret" | "removeSecret" => format!(r#"{{"key":{key}}}"#),
             "undoDeploy" => format!(r#"{{"jobs":[{key}]}}"#),
             "listSecrets" => r#"{"role":"www","environment":"prod"}"#.to_owned(),
-            "removeData" | "moveData" | "removeJob" | "setJobApplication" => {
+            "applySecrets" | "removeData" | "moveData" | "removeJob" | "setJobApplication" => {
                 format!(r#"{{"job":{key}}}"#)
             }
             _ => "{}".to_owned(),
         }
+    }
+
+    fn is_for_environment(method: &str) -> bool {
+        ["listSecrets", "removeSecret", "setSecret"].contains(&method)
     }
 
     #[test]
@@ -306,7 +310,7 @@ mod tests {
                     assert!(!text.contains("AUTH_FAILED"), "{method}: {text}");
                     continue;
                 }
-                Scope::Job if method.contains("Secret") => format!("{method}:www:prod:*."),
+                Scope::Job if is_for_environment(method) => format!("{method}:www:prod:*."),
                 Scope::Job if method == "undoDeploy" => "revertJob:www:prod:web.".to_owned(),
                 Scope::Job if method == "startBuild" => "createJob:www:prod:web.".to_owned(),
                 Scope::Job => format!(
@@ -322,7 +326,7 @@ mod tests {
                 text.contains("AUTH_FAILED") && text.contains(&expected),
                 "{method}: {text}"
             );
-            if doc.scope == Scope::Job && !method.contains("Secret") {
+            if doc.scope == Scope::Job && !is_for_environment(method) {
                 let (status, text) = call(&sally, method, "{}");
                 let expected = "Missing or invalid job key from request.";
                 assert!(status == 200 && text.contains(expected), "{method}: {text}");

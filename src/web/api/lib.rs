@@ -353,7 +353,11 @@ impl Api {
             R::ScaleJob(args) => self.scale_job(by, *args).await?,
             R::RestartJob(args) => self.control_job(by, args.job, JobAction::Restart).await?,
             R::StopJob(args) => self.control_job(by, args.job, JobAction::Stop).await?,
-            R::StartJob(args) => self.start_job(by, *args).await?,
+            R::StartJob(args) => self.control_job(by, args.job, JobAction::Start).await?,
+            R::ApplySecrets(it) => {
+                self.control_job(by, it.job, JobAction::ApplySecrets)
+                    .await?
+            }
             R::RemoveJob(args) => self.remove_job(by, *args).await?,
             R::SetJobApplication(args) => self.set_job_application(by, *args).await?,
             R::GetApplication(args) => self.get_application(by.caller, &args).await?.into(),

@@ -245,7 +245,10 @@ impl Api {
         let id = &secret.id;
         let jobs = |only_outdated: bool| {
             let uses = uses.get(id).into_iter().flatten();
-            let uses = uses.filter(|(_, version)| !only_outdated || *version != secret.version);
+            let uses = uses.filter(|(job, version)| {
+                // A build or a run cannot get another value.
+                !only_outdated || *version != secret.version && tables.owning_job(job) == job
+            });
             let jobs: BTreeSet<&JobKey> = uses.map(|(job, _)| job).collect();
             jobs.into_iter().map(convert::job_key_to_wire).collect()
         };

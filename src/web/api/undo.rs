@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// What a revert of one job would do.
 #[derive(Debug)]
 pub struct RevertPlan {
-    /// The version that would become current, with the current secret values and instance count.
+    /// The version that would become current, with its secret values and the current instance count.
     pub version: Arc<JobVersion>,
     pub warnings: Vec<String>,
 }

@@ -60,15 +60,6 @@ impl Api {
             .await
     }
 
-    pub(super) async fn start_job(&self, origin: Origin<'_>, args: api::StartJob) -> Handled {
-        let action = if args.keeps_secrets {
-            JobAction::Resume
-        } else {
-            JobAction::Start
-        };
-        self.control_job(origin, args.job, action).await
-    }
-
     pub(super) async fn control_job(
         &self,
         origin: Origin<'_>,
@@ -137,12 +128,14 @@ impl Api {
             (_, count) => count,
         };
         // Only the revert or restart of a service stops tasks to make room for new ones.
-        let stops_tasks = matches!(action, JobAction::Revert(_) | JobAction::Restart)
-            && record.current().kind() == JobKind::Service;
+        let stops_tasks = matches!(
+            action,
+            JobAction::Revert(_) | JobAction::Restart | JobAction::ApplySecrets
+        ) && record.current().kind() == JobKind::Service;
         match self.misfit(&self.forecast(tables)?, config, count) {
             Some((Misfit::Permanent | Misfit::Occupied, reason)) if stops_tasks => {
                 Err(respond::invalid(match action {
-                    JobAction::Restart => {
+                    JobAction::Restart | JobAction::ApplySecrets => {
                         format!("Job {job} was not restarted, because it {reason}")
                     }
                     _ => format!("Job {job} was not reverted, because that version {reason}"),

@@ -154,7 +154,8 @@ impl JobChange {
             }
             JobAction::Revert => format!(
                 "{job} will be reverted to the configuration of version {}. Running instances of a service are \
-                 replaced by a rolling update. The instance count stays, and secrets get their latest values.",
+                 replaced by a rolling update. The instance count stays. So do the values of secrets, unless they \
+                 are the only difference.",
                 self.version.unwrap_or_default()
             ),
             JobAction::RollBack => format!(

@@ -130,13 +130,15 @@ fn causes(method: &str, recorded: &str) -> bool {
     method == recorded
         || matches!(
             (method, recorded),
-            ("restartJob" | "revertJob", "startJobUpdate")
-                | ("scaleJob", "addInstances" | "killTasks")
+            (
+                "applySecrets" | "restartJob" | "revertJob",
+                "startJobUpdate"
+            ) | ("scaleJob", "addInstances" | "killTasks")
                 | (
                     "undoDeploy",
                     "startJobUpdate" | "rollbackJobUpdate" | "killTasks"
                 )
-                | ("startJob", "createJob")
+                | ("applySecrets" | "startJob", "createJob")
                 | ("stopJob" | "removeJob", "killTasks")
         )
 }

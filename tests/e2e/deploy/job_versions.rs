@@ -275,7 +275,7 @@ fn job_with_a_long_name_binds_a_socket_in_its_sandbox() {
 }
 
 #[test]
-fn revert_and_start_use_the_current_secret_value() {
+fn revert_and_start_keep_the_deployed_secret_value() {
     let fixture = Fixture::new("job-revert-secret");
     let set = |value: &str| {
         let file = fixture.0.path("value");
@@ -304,18 +304,15 @@ fn revert_and_start_use_the_current_secret_value() {
     deploy("old");
     set("two");
     deploy("old");
-    let unchanged = fixture.expect(10, "job revert secretive");
-    let remedy = format!("aurora secret set local/{}/devel/db", role());
-    assert!(unchanged.contains(&remedy), "{unchanged}");
-    assert!(unchanged.contains("only in secret values"), "{unchanged}");
     deploy("new");
+    set("three");
     fixture.expect(0, "job revert secretive 1");
     runs("old two");
     fixture.expect(0, "job stop secretive");
-    set("three");
+    fs::remove_file(&seen).unwrap();
     assert_eq!(
         fixture.change("job start secretive"),
         json!(["active", 4, 1, 1])
     );
-    runs("old three");
+    runs("old two");
 }

@@ -229,6 +229,9 @@ fn revert_of_a_file_keeps_counts_secret_values_and_new_jobs() {
         assert_has(&versions, &["first", "second"]);
         assert!(!versions.contains('\u{1b}'), "{versions}");
     }
+    set_secret_in(&world, &key("key"), "applied");
+    run(&world, "restart --new-secrets api", 0);
+    set_secret_in(&world, &key("key"), "undeployed");
     let output = run(&world, &format!("revert {}", write(&world, &jobs)), 0);
     assert_has(
         &output,
@@ -238,7 +241,7 @@ fn revert_of_a_file_keeps_counts_secret_values_and_new_jobs() {
             "report: reverted",
         ],
     );
-    await_version(&world, "api", "1 new");
+    await_version(&world, "api", "1 applied");
     assert_eq!(super::plans::active(&world, "api").len(), 2);
     assert_eq!(super::plans::active(&world, "added").len(), 1);
 }

@@ -1,8 +1,8 @@
 //! Whether a backup that counts as good can be restored, and the application works afterwards.
 
 use super::data_backups::{
-    PLAIN, await_doctor, await_run, back_up, deploy, inside, is_possible, restic, snapshots,
-    with_current_restic, with_repository,
+    PLAIN, await_doctor, await_run, back_up, deploy, inside, is_possible, restic, set_repository,
+    snapshots, with_current_restic, with_repository,
 };
 use crate::deploy::plans::{assert_has, await_agent, run, started};
 use crate::images::image_jobs::{set_secret, set_secret_in};
@@ -557,6 +557,13 @@ fn dump_that_a_deploy_interrupts_is_made_again() {
             &["was deployed with", "Restored"],
         );
     }
+    // A value that has found the backup is applied, and the restore says so.
+    set_repository(&world, "open-sesame # note\nRESTIC_PASSWORD_FILE=");
+    assert_has(
+        &run(&world, "data restore --yes app", 0),
+        &["now has the latest value"],
+    );
+    assert!(!run(&world, "secret list", 0).contains("outdated"));
 }
 
 #[test]

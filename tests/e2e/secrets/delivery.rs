@@ -262,7 +262,7 @@ fn secrets_reach_tasks_survive_rotation_and_rollback_and_leak_nowhere() {
     await_starts(&world, &["one"]);
 
     // Until it is deployed, the job keeps the value it has.
-    assert!(set(&world, "two").contains("to this version: web"));
+    assert!(set(&world, "two").contains(&format!("  aurora restart --new-secrets {web}\n")));
     restart(&world);
     await_starts(&world, &["one", "one"]);
     succeed(&world, &update, "");
@@ -331,13 +331,19 @@ fn cron_runs_get_the_scheduled_secret_also_after_a_failover() {
     await_starts(&world, &["one"]);
 
     // Until it is deployed, the schedule keeps the value it has.
+    succeed(&world, &format!("stop {}", key("web")), "");
     set(&world, "two");
     ensemble.kill(ensemble.wait_for_leader());
+    succeed(&world, &format!("start {}", key("web")), "");
     succeed(&world, &start, "");
     await_starts(&world, &["one", "one"]);
     succeed(&world, "deploy web.aurora", "");
     succeed(&world, &start, "");
     await_starts(&world, &["one", "one", "two"]);
+    set(&world, "three");
+    succeed(&world, &format!("restart --new-secrets {}", key("web")), "");
+    succeed(&world, &start, "");
+    await_starts(&world, &["one", "one", "two", "three"]);
     assert_eq!(files_with(&world.dir, MARK), [] as [PathBuf; 0]);
 }
 
@@ -582,4 +588,54 @@ jobs = [Service(
     assert!(!restore(&mut world, &backup).contains("secret set"));
     restart(&world);
     await_starts(&world, &["4,,,ab,0"; 2]);
+}
+
+#[test]
+fn restart_applies_new_secrets_like_a_deploy_without_the_job_file() {
+    let mut world = World::new("job-secrets-restart");
+    world.flags = vec!["-flapping_task_threshold=1ms".into()];
+    world.start_all();
+    write_job(&world);
+    let web = key("web");
+    set(&world, "one");
+    succeed(&world, "deploy web.aurora", "");
+    fs::remove_file(world.path("web.aurora")).unwrap();
+    let apply = format!("restart --new-secrets {web}");
+    assert!(succeed(&world, &apply, "").contains("Nothing was changed"));
+    assert!(fail(&world, &format!("{apply}/0"), "").contains("whole job"));
+
+    let import = format!("secret import --replace local/{}/devel", role());
+    assert!(succeed(&world, &import, "db=two").contains(&apply));
+    assert!(succeed(&world, &apply, "").contains("version 2"));
+    await_starts(&world, &["one", "two"]);
+    set(&world, "bad");
+    fail(&world, &apply, "");
+    await_starts(&world, &["one", "two", "bad", "two"]);
+    succeed(&world, &format!("revert {web}"), "");
+    await_starts(&world, &["one", "two", "bad", "two", "one"]);
+}
+
+#[test]
+fn batch_job_keeps_its_secret_until_it_is_restarted_with_the_new_one() {
+    let mut world = World::new("job-secrets-batch");
+    world.start_all();
+    write_job(&world);
+    let job = fs::read_to_string(world.path("web.aurora")).unwrap();
+    let job = job
+        .replace("Service(", "Job(")
+        .replace("exec sleep 1000", "true");
+    fs::write(world.path("web.aurora"), job).unwrap();
+    let web = key("web");
+    set(&world, "bad");
+    fail(&world, "deploy web.aurora", "");
+    set(&world, "good");
+    let apply = format!("restart --new-secrets {web}");
+    assert!(fail(&world, &format!("start {web}"), "").contains(&apply));
+    fs::write(world.path("show"), "echo $PW | tr a-z A-Z").unwrap();
+    let show = format!("run {web} -- sh {}", world.path("show").display());
+    assert!(succeed(&world, &show, "").contains("VALUE BAD"));
+    assert!(succeed(&world, &apply, "").contains("succeeded, version 2"));
+    assert!(succeed(&world, &apply, "").contains("Nothing was changed"));
+    let starts = fs::read_to_string(world.path("starts")).unwrap();
+    assert_eq!(starts.matches("GOOD").count(), 1, "{starts}");
 }

@@ -4,6 +4,7 @@ use super::scope::{Scope, is_lost};
 use crate::args::{DataRestore, default_file};
 use crate::commands::data_backup::start_round;
 use crate::commands::versions::{arguments, await_stop, send, start_request};
+use crate::convert;
 use crate::exit::{CommandError, Outcome};
 use crate::jobfile::LoadedJob;
 use crate::key::ClusterJob;
@@ -14,7 +15,9 @@ use crate::timeouts;
 use crate::wait::ports;
 use crate::wait::rollout::service;
 use aurora_model::RuntimeConfig;
-use aurora_thrift::api::{GetJobStatuses, JobConfiguration, JobKind, JobState, ListData};
+use aurora_thrift::api::{
+    GetJobStatuses, JobConfiguration, JobKind, JobState, ListData, ListSecrets, ListSecretsResult,
+};
 use aurora_thrift::convert::runtime_config;
 use aurora_thrift::service::Request;
 use std::collections::BTreeSet;
@@ -201,12 +204,16 @@ pub(super) fn start(
 ) -> Vec<String> {
     let mut failures = Vec::new();
     for Job { key, .. } in jobs {
+        if with_verified_secret.contains(&key)
+            && let Err(error) = apply_secret(session, key)
+        {
+            session.ctx.warn(&format!(
+                "{key} keeps the deployed value of its secret: {}",
+                error.message
+            ));
+        }
         session.ctx.print(&format!("Starting {key}."));
-        let started = send(
-            session,
-            key,
-            &start_request(key, !with_verified_secret.contains(&key)),
-        );
+        let started = send(session, key, &start_request(key));
         failures.extend(
             started
                 .err()
@@ -223,6 +230,29 @@ pub(super) fn start(
         }
     }
     failures
+}
+
+/// Gives a stopped backup job the latest value of its secret, if it has an earlier one.
+fn apply_secret(session: &mut Session<'_, '_>, key: &ClusterJob) -> Outcome<()> {
+    let request = Request::ListSecrets(Box::new(ListSecrets {
+        role: Some(key.job.role().to_owned()),
+        environment: Some(key.job.environment().to_owned()),
+    }));
+    // A restore needs no permission to list secrets. Without it, `aurora doctor` reports the earlier value.
+    let listed: Option<ListSecretsResult> =
+        session.query(&key.cluster, &request).unwrap_or_default();
+    let job = convert::job_key(&key.job);
+    if listed
+        .iter()
+        .flat_map(|it| &it.secrets)
+        .any(|it| it.outdated_jobs.contains(&job))
+    {
+        send(session, key, &Request::ApplySecrets(arguments(key)))?;
+        session.ctx.print(&format!(
+            "{key} now has the latest value of its secret, which has found the backup."
+        ));
+    }
+    Ok(())
 }
 
 /// Waits until the services among `jobs` are ready, as a deploy does. Returns the failures.

@@ -26,10 +26,10 @@ pub enum JobAction {
     Scale(u32),
     /// Kills the tasks and suspends the schedule.
     Stop,
-    /// Undoes a stop.
+    /// Undoes a stop. The job keeps its secret values.
     Start,
-    /// Starts a stopped job with the secret values that it had before, instead of the latest values.
-    Resume,
+    /// Deploys the current version with the latest values of its secrets. It does not undo a stop.
+    ApplySecrets,
     /// Ends the job in any state. Its data stays.
     Remove,
 }

@@ -4,12 +4,12 @@ use crate::command::{Command, SecretCommand, UpdateCommand};
 use crate::step::Step;
 use crate::{Engine, EngineOptions, timeouts};
 use aurora_base::clock::Now;
-use aurora_model::{ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_model::{JobKey, ScheduleStatus, ScheduledTask, SecretRef, TaskConfig};
 use aurora_policy::placement::PendingReason;
 use aurora_storage::secrets::{SecretId, SecretReader, StoredSecret};
-use aurora_storage::{Op, Reply, ReplyCode, Tables};
+use aurora_storage::{JobRecord, JobVersion, Op, Reply, ReplyCode, Tables};
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Maximum number of secrets per role and environment.
@@ -31,6 +31,63 @@ pub(crate) fn with_current_versions(
     resolved.map_err(|messages| Reply::invalid(messages.join("\n")))?;
     super::file_times::assign(step, &mut config);
     Ok(config)
+}
+
+/// Like [`with_current_versions`], but keeps each version of `kept` that is still stored.
+pub(crate) fn with_versions_of(
+    step: &Step<'_>,
+    config: &Arc<TaskConfig>,
+    kept: &TaskConfig,
+) -> Result<Arc<TaskConfig>, Reply> {
+    let mut config = with_current_versions(step, config)?;
+    let stored = kept
+        .runtime
+        .secret_refs()
+        .filter(|it| is_stored(&step.tables, &kept.job, it));
+    copy_versions(&mut config, stored);
+    super::file_times::assign(step, &mut config);
+    Ok(config)
+}
+
+/// Gives the secrets of a configuration the versions of those `sources` that have their names.
+pub(crate) fn copy_versions<'s>(
+    config: &mut Arc<TaskConfig>,
+    sources: impl Iterator<Item = &'s SecretRef>,
+) {
+    let versions = BTreeMap::from_iter(sources.map(|it| (&it.name, it.version)));
+    let runtime = &mut Arc::make_mut(config).runtime;
+    for secret in runtime
+        .secrets
+        .values_mut()
+        .chain(&mut runtime.named_secrets)
+    {
+        secret.version = *versions.get(&secret.name).unwrap_or(&secret.version);
+    }
+}
+
+fn is_stored(tables: &Tables, job: &JobKey, secret: &SecretRef) -> bool {
+    let versions = tables.secrets().versions(&SecretId::of(job, &secret.name));
+    versions.iter().any(|it| it.version == secret.version)
+}
+
+/// Rejects a stored configuration whose secret values are unavailable. Its tasks would silently get the latest values.
+pub(crate) fn check_deployed_values(step: &Step<'_>, config: &TaskConfig) -> Result<(), Reply> {
+    let (job, options) = (&config.job, &step.context.options);
+    let values = reader(&step.tables, options).values(config);
+    values.map_err(|messages| Reply::invalid(messages.join("\n")))?;
+    let Some(lost) = config
+        .runtime
+        .secret_refs()
+        .find(|it| !is_stored(&step.tables, job, it))
+    else {
+        return Ok(());
+    };
+    Err(Reply::invalid(format!(
+        "The earlier value of secret {} is no longer stored. To give the job the latest values, run: aurora restart \
+         --new-secrets {}/{job}",
+        SecretId::of(job, &lost.name),
+        options.cluster
+    )))
 }
 
 /// Applies [`with_current_versions`] to the job that a command submits, if any.
@@ -117,13 +174,9 @@ fn unused_versions(tables: &Tables, now: Now) -> Vec<Op> {
         return Vec::new();
     }
     let mut uses = tables.secret_uses(superseded.iter().map(|it| it.id.role.as_str()));
-    // A later job of a deploy may still fail, which rolls the earlier jobs back to their old secret values.
     for record in tables.stored_records() {
-        if let (Some(change), Some(target)) = (record.last_change(), record.earlier_version())
-            && !change.is_superseded
-            && now.wall.since(change.at) < timeouts::REPLACED_SECRET_RETENTION
-        {
-            for secret in target.job.task.runtime.secret_refs() {
+        for version in startable_versions(tables, record, now) {
+            for secret in version.job.task.runtime.secret_refs() {
                 let jobs = uses.entry(SecretId::of(record.key(), &secret.name));
                 jobs.or_default()
                     .insert((record.key().clone(), secret.version));
@@ -135,6 +188,24 @@ fn unused_versions(tables: &Tables, now: Now) -> Vec<Op> {
         !jobs.any(|(_, version)| *version == secret.version)
     });
     unused.map(|it| removal(it)).collect()
+}
+
+/// Returns the versions of a job that a start, a run, a revert or a rollback may run with their own secret values.
+fn startable_versions<'r>(
+    tables: &Tables,
+    record: &'r JobRecord,
+    now: Now,
+) -> impl Iterator<Item = &'r Arc<JobVersion>> {
+    let is_recent = |at| now.wall.since(at) < timeouts::REPLACED_SECRET_RETENTION;
+    let current = record.current();
+    let is_new = is_recent(current.created) || tables.updates().active_of(record.key()).is_some();
+    let previous = is_new.then(|| record.previous_good()).flatten();
+    // A later job of a deploy may still fail, which rolls the earlier jobs back to their old secret values.
+    let is_undoable = record
+        .last_change()
+        .is_some_and(|it| !it.is_superseded && is_recent(it.at));
+    let earlier = record.earlier_version().filter(|_| is_undoable);
+    [Some(current), previous, earlier].into_iter().flatten()
 }
 
 impl Engine {

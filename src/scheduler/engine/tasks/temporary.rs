@@ -44,7 +44,8 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
     match &command.kind {
         TemporaryKind::Build(job) => {
             let config = Arc::new(build_config(&job.task, key));
-            let config = secrets::with_current_versions(step, &config)?;
+            // A job file names no versions. A revert names those that its tasks will have.
+            let config = secrets::with_versions_of(step, &config, &job.task)?;
             let hosts = build_hosts(&step.tables, &connections, &job.task, 0..job.instance_count);
             for (instance, host) in (0..).zip(hosts) {
                 launch(step, &config, instance, host, reason())?;
@@ -73,8 +74,8 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
             let missing = || Reply::invalid(format!("Job {job} does not exist."));
             let record = record.ok_or_else(missing)?;
             let current = &record.current().job;
-            let mut config =
-                with_available_secrets(step, Arc::new(run_config(&current.task, key)))?;
+            secrets::check_deployed_values(step, &current.task)?;
+            let mut config = Arc::new(run_config(&current.task, key));
             let failed = |it| Reply::invalid(format!("Cannot run a command in job {job}: {it}."));
             let tables = &step.tables;
             let instance = choose_instance(tables, current, *instance).map_err(failed)?;
@@ -95,7 +96,7 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
     Ok(Reply::ok())
 }
 
-/// The versions that a finished batch job used are removed once they are superseded.
+/// Keeps the versions of the secrets, and fails if one is unavailable.
 fn with_available_secrets(
     step: &mut Step<'_>,
     config: Arc<TaskConfig>,

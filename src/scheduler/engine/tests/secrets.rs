@@ -2,11 +2,11 @@
 
 use super::updates::{change, settings, start};
 use super::world::{World, config, create, key, kill};
-use crate::command::{Command, SecretCommand, UpdateChange};
-use aurora_model::{Capability, ScheduleStatus, SecretRef, TaskConfig, TaskState};
+use crate::command::{Command, JobAction, JobCommand, SecretCommand, UpdateChange};
+use aurora_model::{Capability, InstanceRange, ScheduleStatus, SecretRef, TaskConfig, TaskState};
 use aurora_protocol::driver::DriverCommand;
-use aurora_storage::ReplyCode;
 use aurora_storage::secrets::{SecretCipher, SecretId, StoredSecret};
+use aurora_storage::{Reply, ReplyCode};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -93,7 +93,7 @@ fn submissions_need_a_readable_secret() {
 }
 
 #[test]
-fn old_version_is_kept_for_rollback_and_dropped_afterwards() {
+fn old_version_is_kept_for_a_rollback_and_a_start() {
     let mut world = world();
     world.submit(&set(1, "one", 1));
     world.submit(&create(web(), 1));
@@ -116,7 +116,11 @@ fn old_version_is_kept_for_rollback_and_dropped_afterwards() {
     assert!(world.submit(&remove).messages[0].contains("is used by role/prod/web"));
     assert_eq!(world.submit(&kill("web")).code, ReplyCode::Ok);
     world.run_until_idle();
-    assert_eq!(kept_after_pruning(&mut world), [3]);
+    assert_eq!(
+        kept_after_pruning(&mut world),
+        [1, 3],
+        "the job can be started"
+    );
     assert_eq!(world.submit(&remove).code, ReplyCode::Ok);
     assert!(kept_after_pruning(&mut world).is_empty());
 }
@@ -151,4 +155,120 @@ fn task_waits_for_an_unreadable_secret_until_it_is_set_again() {
     assert!(world.reasons()[0].ends_with("aurora secret set cluster/role/prod/db"));
     world.submit(&set(2, "again", 2));
     assert_eq!(launched(&mut world), ["again"]);
+}
+
+const TWO_DAYS: Duration = Duration::from_secs(2 * 86_400);
+
+fn action(action: JobAction) -> Command {
+    let (job, user) = (key("web"), "jane".to_owned());
+    Command::Job(JobCommand { job, action, user })
+}
+
+fn accepted(world: &mut World, command: &Command) -> Reply {
+    let reply = world.submit(command);
+    assert_eq!(reply.code, ReplyCode::Ok, "{reply:?}");
+    reply
+}
+
+/// Returns a world whose service runs with the value `one`.
+fn deployed() -> World {
+    let mut world = world();
+    world.submit(&set(1, "one", 1));
+    world.submit(&create(web(), 1));
+    assert_eq!(launched(&mut world), ["one"]);
+    world
+}
+
+#[test]
+fn idle_job_starts_with_its_deployed_value() {
+    for (end, begin) in [
+        (action(JobAction::Stop), JobAction::Start),
+        (action(JobAction::Scale(0)), JobAction::Scale(1)),
+        (kill("web"), JobAction::Start),
+    ] {
+        let mut world = deployed();
+        accepted(&mut world, &end);
+        world.run_until_idle();
+        world.submit(&set(2, "undeployed", 1));
+        world.crash(0);
+        world.agent_up("a");
+        if end != kill("web") {
+            world.pass(TWO_DAYS);
+        }
+        assert_eq!(kept_after_pruning(&mut world), [1, 2]);
+        accepted(&mut world, &action(begin));
+        assert_eq!(launched(&mut world), ["one"], "{end:?}");
+    }
+}
+
+#[test]
+fn start_without_the_deployed_value_needs_the_new_one_to_be_applied() {
+    let mut world = world();
+    world.submit(&set(1, "first", 1));
+    world.submit(&set(2, "second", 1));
+    world.submit(&create(web(), 1));
+    world.run_until_idle();
+    accepted(&mut world, &kill("web"));
+    world.run_until_idle();
+    accepted(&mut world, &Command::Secret(SecretCommand::Remove(id())));
+    world.submit(&set(1, "other", 1));
+    let rejection = world.submit(&action(JobAction::Start));
+    assert!(rejection.messages[0].ends_with("aurora restart --new-secrets cluster/role/prod/web"));
+    accepted(&mut world, &action(JobAction::ApplySecrets));
+    accepted(&mut world, &action(JobAction::Start));
+    assert_eq!(launched(&mut world), ["other"]);
+}
+
+#[test]
+fn new_secrets_do_not_start_a_stopped_job_and_can_be_reverted_for_a_day() {
+    for is_late in [false, true] {
+        let mut world = deployed();
+        accepted(&mut world, &action(JobAction::Stop));
+        world.submit(&set(2, "two", 1));
+        for message in ["was not started", "Nothing was changed"] {
+            assert!(
+                accepted(&mut world, &action(JobAction::ApplySecrets)).messages[0]
+                    .contains(message)
+            );
+        }
+        assert!(launched(&mut world).is_empty());
+        assert_eq!(
+            world
+                .tables()
+                .job_record(&key("web"))
+                .unwrap()
+                .current()
+                .number,
+            2
+        );
+        if is_late {
+            world.pass(TWO_DAYS);
+        }
+        kept_after_pruning(&mut world);
+        let reply = world.submit(&action(JobAction::Revert(None)));
+        assert_eq!(
+            reply.messages[0].contains("no longer stored"),
+            is_late,
+            "{reply:?}"
+        );
+        accepted(&mut world, &action(JobAction::Start));
+        assert_eq!(launched(&mut world), [if is_late { "two" } else { "one" }]);
+    }
+}
+
+#[test]
+fn new_secrets_do_not_complete_a_canary() {
+    let mut world = deployed();
+    let mut changed = web();
+    changed.priority += 1;
+    let mut canary = settings(1);
+    canary.only = InstanceRange::of([1]);
+    world.started(&start(changed, 2, canary));
+    while world.tables().updates().active_of(&key("web")).is_some() {
+        launched(&mut world);
+    }
+    world.submit(&set(2, "two", 1));
+    assert!(
+        world.submit(&action(JobAction::ApplySecrets)).messages[0].contains("different versions")
+    );
 }

@@ -37,8 +37,8 @@ pub(crate) fn run(step: &mut Step<'_>, command: &JobCommand) -> Result<Reply, Re
         JobAction::Restart => restart(step, &record, user),
         JobAction::Scale(count) => scale(step, &record, count, user),
         JobAction::Stop => stop(step, &record, user),
-        JobAction::Start => start(step, &record, false, user),
-        JobAction::Resume => start(step, &record, true, user),
+        JobAction::Start => start(step, &record, user),
+        JobAction::ApplySecrets => super::new_secrets::apply(step, &record, user),
         JobAction::Remove => {
             super::progress::handle_job_removal(step, job);
             remove(step, &record, user)
@@ -46,11 +46,11 @@ pub(crate) fn run(step: &mut Step<'_>, command: &JobCommand) -> Result<Reply, Re
     }
 }
 
-fn ok(message: String) -> Result<Reply, Reply> {
+pub(super) fn ok(message: String) -> Result<Reply, Reply> {
     Ok(Reply::with(ReplyCode::Ok, message))
 }
 
-fn check_not_updating(step: &Step<'_>, job: &JobKey) -> Result<(), Reply> {
+pub(super) fn check_not_updating(step: &Step<'_>, job: &JobKey) -> Result<(), Reply> {
     if step.tables.updates().active_of(job).is_none() {
         return Ok(());
     }
@@ -70,17 +70,50 @@ pub(super) fn check_replaceable(step: &Step<'_>, job: &JobKey) -> Result<(), Rep
 }
 
 /// Whether a job has neither a schedule nor an instance that is meant to run.
-fn is_idle(step: &Step<'_>, job: &JobKey) -> bool {
+pub(super) fn is_idle(step: &Step<'_>, job: &JobKey) -> bool {
     step.tables.cron_job(job).is_none() && step.tables.active_instances(job).is_empty()
 }
 
-/// Returns a stored configuration with current secret versions, ready to be redeployed.
-fn refreshed(step: &Step<'_>, job: &JobConfiguration) -> Result<JobConfiguration, Reply> {
-    let task = secrets::with_current_versions(step, &job.task)?;
-    Ok(JobConfiguration {
-        task,
-        ..job.clone()
-    })
+/// Returns the configuration that a revert to `target` deploys. The job keeps its secret values, unless they are all
+/// that the revert can change.
+fn reverted_config(
+    step: &Step<'_>,
+    current: &JobVersion,
+    target: &JobVersion,
+) -> Result<Arc<TaskConfig>, Reply> {
+    if !differs_only_in_secrets(current, target) {
+        return secrets::with_versions_of(step, &target.job.task, &current.job.task);
+    }
+    let config = secrets::with_versions_of(step, &target.job.task, &target.job.task)?;
+    let lost = target
+        .job
+        .task
+        .runtime
+        .secret_refs()
+        .zip(config.runtime.secret_refs())
+        .filter(|(old, new)| old != new);
+    let names = BTreeSet::from_iter(lost.map(|(old, _)| &old.name));
+    if names.is_empty() {
+        return Ok(config);
+    }
+    let (key, cluster) = (&target.job.key, &step.context.options.cluster);
+    let mut reply = Reply::invalid(format!(
+        "Version {} of {key} differs only in secret values, which are no longer stored. Specify another version, or \
+         set the earlier values and apply them.",
+        target.number
+    ));
+    let set = |name| {
+        format!(
+            "Run: aurora secret set {cluster}/{}/{}/{name}",
+            key.role(),
+            key.environment()
+        )
+    };
+    reply.messages.extend(names.into_iter().map(set));
+    reply
+        .messages
+        .push(format!("Run: aurora restart --new-secrets {cluster}/{key}"));
+    Err(reply)
 }
 
 pub(super) fn revert(
@@ -117,7 +150,8 @@ pub(super) fn revert(
     }
     let job = JobConfiguration {
         instance_count: current.job.instance_count,
-        ..refreshed(step, &target.job)?
+        task: reverted_config(step, current, target)?,
+        ..target.job.clone()
     };
     let active = step.tables.active_instances(key).len() as u32;
     check_kept_workdir(&job.task, job.instance_count.max(active))?;
@@ -129,14 +163,14 @@ pub(super) fn revert(
         let message = format!("Revert to version {number}");
         let Some(update) = start_update_to(step, &job.task, &instances, settings, message, user)?
         else {
-            return Err(nothing_to_revert(step, current, target));
+            return Err(nothing_to_revert(key, number));
         };
         record_update(step, &update, count, number);
         let reply = ok(format!("Reverting {key} to version {number}."))?;
         return Ok(reply.with_result(ReplyResult::Update(update)));
     }
     if current.matches(&job) {
-        return Err(nothing_to_revert(step, current, target));
+        return Err(nothing_to_revert(key, number));
     }
     if step.tables.cron_job(key).is_some() {
         cron_runs::schedule(step, &job, true)?;
@@ -185,34 +219,17 @@ fn is_running(tables: &Tables, version: &JobVersion) -> bool {
     tasks.any(|task| is_same_config(&version.job.task, &task.config))
 }
 
-/// Whether a revert to a version would change nothing, because it keeps the current values of secrets.
-pub(super) fn differs_only_in_secrets(step: &Step<'_>, record: &JobRecord, number: u32) -> bool {
-    let job = record
-        .version(number)
-        .and_then(|it| refreshed(step, &it.job).ok());
-    job.is_some_and(|it| record.current().matches(&it))
+/// Whether two versions of a job are equal, apart from the values of their secrets.
+pub(super) fn differs_only_in_secrets(one: &JobVersion, other: &JobVersion) -> bool {
+    let mut job = other.job.clone();
+    secrets::copy_versions(&mut job.task, one.job.task.runtime.secret_refs());
+    one.matches(&job)
 }
 
-fn nothing_to_revert(step: &Step<'_>, current: &JobVersion, target: &JobVersion) -> Reply {
-    let (key, number) = (&current.job.key, target.number);
-    if current.matches(&target.job) {
-        return Reply::invalid(format!(
-            "Job {key} already has the configuration of version {number}."
-        ));
-    }
-    let mut reply = Reply::invalid(format!(
-        "Version {number} of {key} differs only in secret values, which a revert does not restore. Set the earlier \
-         values and repeat this command, or specify another version."
-    ));
-    let secrets = target.job.task.runtime.secret_refs();
-    let changed =
-        secrets.filter(|old| !current.job.task.runtime.secret_refs().any(|it| it == *old));
-    let names: BTreeSet<&String> = changed.map(|it| &it.name).collect();
-    let (cluster, role, environment) =
-        (&step.context.options.cluster, key.role(), key.environment());
-    let command = |name| format!("Run: aurora secret set {cluster}/{role}/{environment}/{name}");
-    reply.messages.extend(names.into_iter().map(command));
-    reply
+fn nothing_to_revert(key: &JobKey, number: u32) -> Reply {
+    Reply::invalid(format!(
+        "Job {key} already has the configuration of version {number}."
+    ))
 }
 
 fn revert_target(record: &JobRecord, number: Option<u32>) -> Result<&JobVersion, Reply> {
@@ -398,12 +415,15 @@ fn scale_service(
         set_state(step, key, JobState::ScaledToZero);
         return Ok(());
     }
-    let config = if have.is_empty() {
-        redeploy(step, current)?.task
-    } else {
-        Arc::clone(&current.job.task)
-    };
-    add(step, &config, &(&want - &have), reason(Cause::AddInstances))?;
+    if have.is_empty() {
+        secrets::check_deployed_values(step, &current.job.task)?;
+    }
+    add(
+        step,
+        &current.job.task,
+        &(&want - &have),
+        reason(Cause::AddInstances),
+    )?;
     set_state(step, key, JobState::Active);
     Ok(())
 }
@@ -446,18 +466,6 @@ fn add(
         step.add_tasks(config, instances.iter().copied(), reason);
     }
     Ok(())
-}
-
-/// Returns the configuration for restarting a job that is not running. The version number stays the same.
-fn redeploy(step: &mut Step<'_>, current: &JobVersion) -> Result<JobConfiguration, Reply> {
-    let job = refreshed(step, &current.job)?;
-    let stored = step.tables.stored_record(&job.key).map(|it| it.current());
-    if let Some(stored) = stored.filter(|stored| stored.job.task != job.task) {
-        let mut version = JobVersion::clone(stored);
-        version.job.task = Arc::clone(&job.task);
-        apply(step, VersionOp::Put(Arc::new(version)));
-    }
-    Ok(job)
 }
 
 pub(super) fn stop(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
@@ -609,12 +617,7 @@ pub(super) fn restore_cron_entry(step: &mut Step<'_>, record: &JobRecord) {
     }
 }
 
-fn start(
-    step: &mut Step<'_>,
-    record: &JobRecord,
-    keeps_secrets: bool,
-    user: &str,
-) -> Result<Reply, Reply> {
+pub(super) fn start(step: &mut Step<'_>, record: &JobRecord, user: &str) -> Result<Reply, Reply> {
     let (key, current) = (record.key(), record.current());
     if !is_idle(step, key) || step.tables.updates().active_of(key).is_some() {
         return ok(format!("Job {key} is already started."));
@@ -643,22 +646,27 @@ fn start(
             (0..current.job.instance_count).collect()
         }
     };
-    // The old secret values are certain to still be stored only if the job is stopped.
-    let job = if keeps_secrets && step.tables.is_stopped(record) {
-        current.job.clone()
-    } else {
-        redeploy(step, current)?
-    };
+    let job = &current.job;
+    secrets::check_deployed_values(step, &job.task)?;
     if job.task.runtime.is_per_host {
         instances = per_host::instances(&step.tables, &step.context.connections, &job.task);
     }
     if current.kind() == JobKind::Cron {
         restore_cron_entry(step, record);
-        cron_runs::schedule(step, &job, false)?;
+        cron_runs::schedule(step, job, false)?;
     } else {
         let reason = Reason::new(Cause::CreateJob, format!("Started by {user}")).by(user);
         add(step, &job.task, &instances, reason)?;
     }
     set_state(step, key, JobState::Active);
-    ok(format!("Started version {} of {key}.", current.number))
+    let mut reply = ok(format!("Started version {} of {key}.", current.number))?;
+    if secrets::with_current_versions(step, &job.task)
+        .is_ok_and(|it| !is_same_config(&it, &job.task))
+    {
+        let cluster = &step.context.options.cluster;
+        reply.messages.push(format!(
+            "It keeps its secret values. To apply the newer ones, run: aurora restart --new-secrets {cluster}/{key}"
+        ));
+    }
+    Ok(reply)
 }

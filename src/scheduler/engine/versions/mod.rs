@@ -6,6 +6,7 @@
 mod application;
 mod control;
 mod failures;
+mod new_secrets;
 mod progress;
 mod prune;
 mod restore;

@@ -2,12 +2,11 @@
 
 use super::{apply, control, failures, record_update, set_current, set_state};
 use crate::command::{UpdateChange, UpdateCommand};
-use crate::jobs::{cron_runs, file_times};
+use crate::jobs::{cron_runs, file_times, secrets};
 use crate::step::{Reason, Step};
 use crate::updates;
 use aurora_model::Cause;
 use aurora_policy::update::InjectedBug;
-use aurora_storage::secrets::SecretId;
 use aurora_storage::{
     EarlierState, JobKind, JobRecord, JobState, JobVersion, Reply, VersionOp, VersionOutcome,
 };
@@ -39,10 +38,10 @@ pub(super) fn restore(
         control::stop(step, record, user)?;
         set_state(step, job, earlier.state.clone());
     } else if target.kind() == JobKind::Cron {
-        check_secrets(step, &target)?;
+        secrets::check_deployed_values(step, &target.job.task)?;
         cron_runs::schedule(step, &target.job, true)?;
     } else {
-        check_secrets(step, &target)?;
+        secrets::check_deployed_values(step, &target.job.task)?;
         return restore_service(step, record, earlier, &target, cause, user);
     }
     if record.current().number != target.number {
@@ -109,20 +108,6 @@ fn restore_service(
         let undone = record.current();
         if undone.is_good && undone.number != target.number {
             failures::set_good(step, JobVersion::clone(undone), false);
-        }
-    }
-    Ok(())
-}
-
-/// Rejects a `target` whose secret values are no longer stored. Its tasks would silently get the current values.
-fn check_secrets(step: &Step<'_>, target: &JobVersion) -> Result<(), Reply> {
-    for secret in target.job.task.runtime.secret_refs() {
-        let id = SecretId::of(&target.job.key, &secret.name);
-        let stored = step.tables.secrets().versions(&id);
-        if stored.iter().all(|it| it.version != secret.version) {
-            return Err(Reply::invalid(format!(
-                "The earlier value of secret {id} is no longer stored. 'aurora revert' uses the current one."
-            )));
         }
     }
     Ok(())

@@ -148,17 +148,21 @@ impl ChangedJob<'_> {
         let current = self.record.current();
         // If the earlier state had not passed its watch period, use the version that a rollback would return to.
         let earlier = self.change.earlier.as_ref().filter(|it| !it.was_updating);
-        let target = earlier.map_or(current.replaces, |it| it.version);
         if self.is_batch() {
             return Err("what a batch job has done, such as a migration, cannot be undone");
         }
         if self.change.version == 0 {
             return Err("that deploy only scaled or started it, without a new version");
         }
-        if self.change.version != current.number {
+        // New secret values since the deploy do not keep the job from going back with the others.
+        let deployed = self.record.version(self.change.version);
+        let Some(deployed) = deployed.filter(|it| control::differs_only_in_secrets(current, it))
+        else {
             return Err("it has already gone back");
-        }
-        let target = self.record.version(target);
+        };
+        let target = self
+            .record
+            .version(earlier.map_or(deployed.replaces, |it| it.version));
         let Some(target) = target.filter(|it| it.kind() == current.kind()) else {
             return Err("it has no earlier version");
         };
@@ -247,7 +251,10 @@ impl<'a> Deploy<'a> {
             (_, Some(obstacle)) | (Err(obstacle), _) => return Ok(skipped_job(job, obstacle)),
             (Ok(version), None) => version,
         };
-        if control::differs_only_in_secrets(step, record, version) {
+        if record
+            .version(version)
+            .is_some_and(|it| control::differs_only_in_secrets(record.current(), it))
+        {
             return Ok(skipped_job(
                 job,
                 "that deploy only changed the values of its secrets",

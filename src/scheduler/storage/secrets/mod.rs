@@ -248,21 +248,19 @@ impl SecretReader<'_> {
 pub type SecretUses = BTreeMap<SecretId, BTreeSet<(JobKey, u64)>>;
 
 impl Tables {
-    /// Returns the secrets used by the active tasks, active updates, cron jobs and stopped jobs of these roles.
+    /// Returns the secrets used by the active tasks, active updates, cron jobs and idle jobs of these roles.
     pub fn secret_uses<'a>(&self, roles: impl IntoIterator<Item = &'a str>) -> SecretUses {
         let roles: BTreeSet<&str> = roles.into_iter().collect();
         let jobs = roles.iter().flat_map(|role| self.jobs_of_role(role));
         let tasks = jobs.flat_map(|job| self.active_tasks_of_job(job));
         let updates = self.updates().active().map(|record| record.update());
         let groups = updates.flat_map(|update| update.initial.iter().chain(&update.desired));
-        let stopped = self
-            .stored_records()
-            .filter(|record| self.is_stopped(record));
+        let idle = self.stored_records().filter(|record| record.is_idle());
         let configs = tasks
             .map(|task| &task.config)
             .chain(groups.map(|group| &group.config))
             .chain(self.cron_jobs().map(|cron| &cron.job.task))
-            .chain(stopped.map(|record| &record.current().job.task));
+            .chain(idle.map(|record| &record.current().job.task));
         let (mut uses, mut last) = (SecretUses::new(), None);
         for config in configs {
             // The instances of a job share their configuration.

@@ -175,7 +175,7 @@ thrift_struct! {
     /// The arguments of `startJob`.
     StartJob {
         1 job "job": opt JobKey,
-        // The job gets the secret values that it had before, instead of the latest values.
+        // COMPAT: without it, a 0.9.0 leader gives the job the latest values of its secrets. Later ones ignore it.
         2 keeps_secrets "keepsSecrets": plain bool,
     }
 

@@ -42,7 +42,7 @@ pub fn record_of(pin: &DataPin, name: &str) -> BackupRecord {
 /// Whether a backup job was changed after its last good backup, which may thus be in another repository.
 pub(crate) fn is_changed_since(tables: &Tables, job: &JobKey, record: &BackupRecord) -> bool {
     let deployed = tables.stored_record(job).map(|it| it.current().created);
-    // `aurora start` gives the job the current secret without a new version.
+    // Release 0.9.0 has stored versions whose secret is newer than they are.
     let changed = deployed.max(repository_secret(tables, job).map(|(_, it)| it.at));
     record.saved_at.is_some() && (record.saved_at < changed || has_old_secret(tables, job))
 }
@@ -188,7 +188,7 @@ pub(crate) fn notes(tables: &Tables) -> Vec<Finding> {
                     (
                         key,
                         format!(
-                            "Deploy its job file again, and then run 'aurora data backup {owner}'."
+                            "Run 'aurora restart --new-secrets {key}', and then 'aurora data backup {owner}'."
                         ),
                     )
                 }

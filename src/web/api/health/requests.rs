@@ -110,8 +110,8 @@ pub(super) fn finding(
             .to_owned()
     } else if is_new && has_new_secrets(record) {
         format!(
-            "That deploy has changed a secret, which 'aurora revert {key}' does not restore. Check its value, and \
-             whatever else must know it, such as a database."
+            "That deploy has changed a secret. Check its value, and whatever else must know it, such as a database. \
+             'aurora restart --new-secrets {key}' applies a corrected value."
         )
     } else if is_new {
         format!("Then deploy a fix, or return to the previous version with 'aurora revert {key}'.")
