@@ -420,6 +420,7 @@ fn init_declares_the_data_of_frameworks() {
         ("shop/settings.py", settings),
     ];
     let with_server = [&django[..], &[(".env", "DATABASE_URL=postgres://db/shop")]].concat();
+    let with_empty_url = [&django[..], &[(".env.production", "DATABASE_URL=")]].concat();
     let rails =
         "development:\n  database: db/dev.sqlite3\nproduction:\n  database: db/live.sqlite3\n";
     check(
@@ -465,6 +466,7 @@ fn init_declares_the_data_of_frameworks() {
                     "artisan migrate --force",
                 ],
             ),
+            (&with_empty_url, &["Data('db-sqlite3', 'db.sqlite3')"]),
         ],
     );
 }

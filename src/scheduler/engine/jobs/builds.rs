@@ -5,7 +5,6 @@
 //!
 //! For a job without a build, a drain starts the same tasks as probes, which end after their preparation.
 
-use super::secrets;
 use crate::step::Step;
 use crate::tasks::temporary::{build_hosts, check_limit, launch};
 use crate::timers::Timer;
@@ -158,13 +157,7 @@ impl Builds {
         if step.tables.job(&key).is_some() {
             return;
         }
-        let mut config = Arc::new(build_config(config, &key));
-        // Use the latest secrets, since a token for a package index may have been revoked after the deploy. Steps
-        // keep their versions, which are part of the key under which tasks look for the result.
-        if !config.runtime.has_build_steps() {
-            // Unreadable secrets are reported elsewhere.
-            config = secrets::with_current_versions(step, &config).unwrap_or(config);
-        }
+        let config = Arc::new(build_config(config, &key));
         for (instance, host) in (0..).zip(hosts) {
             // Only a shortage of ports fails a launch, and a build has none.
             launch(step, &config, instance, host, Cause::Update.into()).unwrap_or_default();

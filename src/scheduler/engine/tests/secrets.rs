@@ -1,9 +1,15 @@
 //! Secrets: version resolution, retention, and tasks that lack one.
 
+use super::builds::building;
+use super::temporary::join;
 use super::updates::{change, settings, start};
 use super::world::{World, config, create, key, kill};
-use crate::command::{Command, JobAction, JobCommand, SecretCommand, UpdateChange};
-use aurora_model::{Capability, InstanceRange, ScheduleStatus, SecretRef, TaskConfig, TaskState};
+use crate::command::{
+    Command, JobAction, JobCommand, SecretCommand, TemporaryCommand, TemporaryKind, UpdateChange,
+};
+use aurora_model::{
+    Build, Capability, InstanceRange, ScheduleStatus, SecretRef, TaskConfig, TaskState,
+};
 use aurora_protocol::driver::DriverCommand;
 use aurora_storage::secrets::{SecretCipher, SecretId, StoredSecret};
 use aurora_storage::{Reply, ReplyCode};
@@ -271,4 +277,42 @@ fn new_secrets_do_not_complete_a_canary() {
     assert!(
         world.submit(&action(JobAction::ApplySecrets)).messages[0].contains("different versions")
     );
+}
+
+#[test]
+fn builds_of_a_deployed_version_get_its_value() {
+    let mut world = world();
+    let mut config = web();
+    config.runtime.named_secrets = vec![config.runtime.secrets["PW"].clone()];
+    config.runtime.build = Some(Build {
+        command: "install".to_owned(),
+        env: [("TOKEN".to_owned(), "{{secret[db]}}".to_owned())].into(),
+        ..Build::default()
+    });
+    world.submit(&set(1, "one", 1));
+    accepted(&mut world, &create(config, 1));
+    world.skip(1);
+    world.run_all();
+    world.submit(&set(2, "undeployed", 1));
+    // A new host builds by itself, and a revert requests a build.
+    join(&mut world, "b");
+    world.skip(61);
+    let job = world
+        .tables()
+        .job_record(&key("web"))
+        .unwrap()
+        .current()
+        .job
+        .clone();
+    let requested = TemporaryCommand {
+        key: key("web-build-1"),
+        kind: TemporaryKind::Build(job),
+        user: "jane".to_owned(),
+    };
+    accepted(&mut world, &Command::Temporary(Box::new(requested)));
+    let builds = building(&world, "b");
+    let versions = builds
+        .iter()
+        .map(|it| it.config.runtime.named_secrets[0].version);
+    assert_eq!(Vec::from_iter(versions), [1, 1]);
 }
