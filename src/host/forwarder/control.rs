@@ -7,7 +7,7 @@
 
 use aurora_base::tagged::{DecodeError, Decoder, Encoder, Tagged};
 use aurora_base::{tagged_enum, tagged_struct};
-use aurora_model::{ExposedPort, JobKey, PortTraffic, SecretValue, StopMode, TaskId, TaskTraffic};
+use aurora_model::{JobKey, PortTraffic, SecretValue, StopMode, TaskId, TaskTraffic};
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, SocketAddrUnix, SocketFlags, SocketType,
@@ -121,11 +121,10 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub fn new(job: &JobKey, exposed: &ExposedPort) -> Self {
-        let users = [job.role().to_owned()].into_iter();
+    pub fn new(job: &JobKey, users: &[String]) -> Self {
         Self {
             job: job.to_string(),
-            users: users.chain(exposed.users.iter().cloned()).collect(),
+            users: [&[job.role().to_owned()], users].concat(),
         }
     }
 

@@ -111,7 +111,8 @@ fn port_without_http_admits_only_its_role_and_its_users() {
     assert!(agent_log(&world).contains("add 'bin' to the users of that Expose"));
 
     world.kill_agent();
-    // An administrator can still save and load the host's rules.
+    // An administrator can still save and load the host's rules. Older versions of nft reject a range of one number.
+    shell(r"! nft list ruleset | grep -E 'skuid ([0-9]+)-\1 '");
     shell("saved=$(nft list ruleset); nft flush ruleset; echo \"$saved\" | nft -f -");
     shell("nft flush ruleset");
     check();
@@ -127,6 +128,31 @@ fn port_without_http_admits_only_its_role_and_its_users() {
     );
     assert_eq!(ask("bin", "127.0.0.1", 5432), Some(5432));
     assert_eq!(ask("daemon", "127.0.0.1", 5432), None);
+}
+
+#[test]
+fn server_of_a_run_admits_only_its_role() {
+    let Some((world, _other)) = closing_cluster("restricted-run") else {
+        return;
+    };
+    deploy(
+        &world,
+        &[("db", "5432", "expose=Expose('sql', 5432, target=5432)")],
+    );
+    succeed(&world, &["stop", "db"]);
+    let command = [
+        "run",
+        "db",
+        "--",
+        "sh",
+        "-c",
+        r#"exec python3 -c "$CODE" 5432"#,
+    ];
+    let mut client = world.client_command(&command).spawn().unwrap();
+    wait("the server", || ask(&role(), "127.0.0.1", 5432).is_some());
+    assert_eq!(ask("bin", "127.0.0.1", 5432), None);
+    client.kill().unwrap();
+    client.wait().unwrap();
 }
 
 /// Sends each client the listener's port.

@@ -2,6 +2,7 @@
 
 use super::listeners::LOOPBACK;
 use super::local::{self, Tasks};
+use super::restrictions::RestrictedPort;
 use super::rules::Rules;
 use super::{Supervisor, restrictions, routes};
 use aurora_executor::os::listening_sockets;
@@ -65,8 +66,9 @@ impl Supervisor {
             hosts: routes::outer_addresses(table.iter().flat_map(|it| &it.hosts), resolver),
             ..Rules::default()
         };
-        let (mut restricted, unlisted) =
-            (restrictions::of_tasks(tasks), local::unlisted_ports(tasks));
+        let closed = local::ports_to_close(tasks, table.map_or(&[], |it| &it.routes));
+        let mut restricted = restrictions::of_tasks(tasks, &closed);
+        let unlisted = local::unlisted_ports(tasks);
         if let Some(table) = table {
             restricted.extend(restrictions::of_routes(
                 table,
@@ -75,8 +77,8 @@ impl Supervisor {
                 resolver,
             ));
         }
-        let mut ports = BTreeSet::from_iter(restricted.iter().map(|it| it.exposed));
-        for (port, exposed) in local::ports_to_close(tasks, table.map_or(&[], |it| &it.routes)) {
+        let mut ports = BTreeSet::from_iter(restricted.iter().map(RestrictedPort::number));
+        for (port, exposed) in closed {
             let peers = rules.closed.entry(port).or_default();
             if let (Some(table), Some(exposed)) = (table, exposed) {
                 *peers = routes::peers(table, exposed, resolver);
@@ -88,7 +90,13 @@ impl Supervisor {
             ports.insert(exposed.unwrap_or(port));
         }
         let mut owners = local::target_owners(tasks, &rules.closed);
-        for (port, task) in self.other_ports.update(tasks).await {
+        // A table that closes ports is always stored, so without one no connection is reset.
+        let no_tasks = Tasks::new();
+        for (port, task) in self
+            .other_ports
+            .update(table.map_or(&no_tasks, |_| tasks))
+            .await
+        {
             rules.closed.insert(*port, rules.hosts.clone());
             rules.found.insert(*port);
             owners.extend(tasks.get(task).map(|it| (*port, it.into())));

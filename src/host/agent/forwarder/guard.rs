@@ -36,7 +36,7 @@ const DATA_VALUE: u16 = 1;
 /// Chain and expressions.
 const RULE_ATTRIBUTES: &[u16] = &[2, 4];
 
-/// The socket that owns the copy.
+/// A netlink socket for nftables. It owns the copy that it makes.
 #[derive(Debug)]
 pub(super) struct Guard {
     pub(super) socket: OwnedFd,

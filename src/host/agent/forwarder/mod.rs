@@ -177,7 +177,7 @@ impl Supervisor {
                     routing,
                     &self.tasks,
                 );
-                let rejections = self.restrictions.log_rejections(self.firewall.tables());
+                let accounts = self.restrictions.change(self.firewall.tables());
                 resolved
                     .or(local)
                     .or(exit)
@@ -185,7 +185,7 @@ impl Supervisor {
                     .or(self.foreign_sockets.change())
                     .or(self.other_ports.change())
                     .or(self.networks.address_change())
-                    .or(async { match rejections.await {} })
+                    .or(accounts)
                     .await;
                 true
             };
@@ -224,7 +224,7 @@ impl Supervisor {
 
     async fn store(&mut self, table: RouteTable) {
         let has_ports = !table.routes.is_empty() || !table.kept_ports.is_empty();
-        if has_ports || self.directory.exists() {
+        if has_ports || table.closes_task_ports || self.directory.exists() {
             let mut bytes = Vec::new();
             frame::encode(&Encoder::message(Vec::new()).finish(&table), &mut bytes);
             write(&self.directory, TABLE_FILE, bytes).await;
@@ -254,7 +254,7 @@ impl Supervisor {
         if held != self.ports_of_forwarder(tasks, &fixed) {
             retry_at = Instant::ZERO;
         }
-        if !open.is_empty() || self.restrictions.lacks_account() {
+        if !open.is_empty() {
             retry_at = retry_at.min(clock::now() + timeouts::FIREWALL_RETRY_INTERVAL);
         }
         blocked.extend(open);

@@ -7,15 +7,15 @@ use super::routes;
 use super::rules::{Place, REJECTED_SET, Restriction};
 use crate::host::read_id_ranges;
 use crate::timeouts;
+use aurora_base::clock::{self, Instant};
 use aurora_executor::isolation::IdRange;
 use aurora_executor::network::HELPER_ID;
 use aurora_forwarder::control::Clients;
-use aurora_model::AgentId;
+use aurora_model::{AgentId, ExposedPort};
 use aurora_net::rt;
 use aurora_protocol::routes::RouteTable;
 use nix::unistd::{Uid, User};
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
@@ -24,25 +24,67 @@ use std::path::PathBuf;
 pub(super) struct RestrictedPort {
     place: Place,
     port: u16,
-    /// The exposed port that it belongs to.
-    pub(super) exposed: u16,
+    /// The exposed port that it belongs to; `None` for a temporary task.
+    exposed: Option<u16>,
     clients: Clients,
 }
 
-/// Returns the restricted ports of this host's tasks.
-pub(super) fn of_tasks(tasks: &Tasks) -> Vec<RestrictedPort> {
+impl RestrictedPort {
+    /// The port under which problems are reported.
+    pub(super) fn number(&self) -> u16 {
+        self.exposed.unwrap_or(self.port)
+    }
+
+    /// Returns the line for the log. A private network has no `user`.
+    fn rejection(&self, user: Option<&str>) -> String {
+        let (port, job) = (self.port, &self.clients.job);
+        match (self.exposed, user) {
+            (Some(_), Some(user)) => self.clients.rejection(port, user),
+            (Some(exposed), None) => format!(
+                "rejected a connection from a private network to port {port} of {job}; connect to \
+                 localhost:{exposed} instead"
+            ),
+            (None, _) => format!(
+                "rejected a connection of {} to port {port} of {job}; connect to a command of aurora run as its role \
+                 or as root",
+                user.unwrap_or("a private network")
+            ),
+        }
+    }
+}
+
+/// Returns the restricted ports of this host's tasks. That includes those that are `closed` only for a temporary task,
+/// which may run a job's server on its data.
+pub(super) fn of_tasks(tasks: &Tasks, closed: &BTreeMap<u16, Option<u16>>) -> Vec<RestrictedPort> {
     let mut found = Vec::new();
     for task in tasks
         .values()
         .filter(|it| !it.is_private && !it.is_terminal)
     {
-        for (exposed, port) in task.ports.iter().filter(|it| it.0.is_restricted()) {
-            found.extend(task.job.iter().map(|job| RestrictedPort {
+        let Some(job) = &task.job else { continue };
+        let mut add = |port: &u16, exposed: Option<&ExposedPort>| {
+            found.push(RestrictedPort {
                 place: Place::LocalTask,
                 port: *port,
-                exposed: exposed.port,
-                clients: Clients::new(job, exposed),
-            }));
+                exposed: exposed.map(|it| it.port),
+                clients: Clients::new(job, exposed.map_or(&[], |it| &it.users)),
+            });
+        };
+        for (exposed, port) in task.ports.iter().filter(|it| it.0.is_restricted()) {
+            add(port, Some(exposed));
+        }
+        let all = task.temporary_ports.iter().chain(&task.targets);
+        all.filter(|it| closed.get(it) == Some(&None))
+            .for_each(|it| add(it, None));
+    }
+    // Runs do not reserve their targets. If two roles have one port, either may be the one that listens there.
+    let owners = Vec::from_iter(found.iter().map(|it| (it.port, it.clients.users.clone())));
+    for it in found.iter_mut().filter(|it| it.exposed.is_none()) {
+        if owners
+            .iter()
+            .any(|(port, users)| *port == it.port && *users != it.clients.users)
+        {
+            it.clients.users.clear();
         }
     }
     found
@@ -69,7 +111,7 @@ pub(super) fn of_routes(
         found.extend(places.into_iter().map(|(place, port)| RestrictedPort {
             place,
             port,
-            exposed,
+            exposed: Some(exposed),
             clients: clients.clone(),
         }));
     }
@@ -88,7 +130,8 @@ impl Users {
     fn uids(&self, clients: &Clients, tasks: &Tasks) -> Vec<RangeInclusive<u32>> {
         let is_listed = |name: &String| clients.users.contains(name);
         let accounts = clients.users.iter().filter_map(|it| self.accounts.get(it));
-        let running = tasks.values().filter(|it| is_listed(&it.role));
+        let running = tasks.values();
+        let running = running.filter(|it| !it.is_private && is_listed(&it.role));
         let single = BTreeSet::from_iter(accounts.copied().chain(running.map(|it| it.uid)));
         let images = self.images.iter().filter(|it| is_listed(&it.0));
         let single = single.into_iter().map(|it| it..=it);
@@ -101,6 +144,7 @@ pub(super) struct Restrictions {
     data_dir: PathBuf,
     ports: Vec<RestrictedPort>,
     users: Users,
+    next_lookup: Instant,
     /// The UIDs and ports in the firewall's set, which have been logged.
     logged: BTreeSet<(u32, u16)>,
 }
@@ -111,6 +155,7 @@ impl Restrictions {
             data_dir,
             ports: Vec::new(),
             users: Users::default(),
+            next_lookup: Instant::ZERO,
             logged: BTreeSet::new(),
         }
     }
@@ -127,16 +172,10 @@ impl Restrictions {
         }
         let names = self.ports.iter().flat_map(|it| it.clients.users.clone());
         let (names, data_dir) = (BTreeSet::from_iter(names), self.data_dir.clone());
-        let looked_up = rt::unblock(move || {
-            let with_uid = |name: String| match User::from_name(&name) {
-                Ok(Some(user)) => Some((name, user.uid.as_raw())),
-                Ok(None) | Err(_) => name.parse().ok().map(|uid| (name, uid)),
-            };
-            Users {
-                accounts: names.into_iter().filter_map(with_uid).collect(),
-                // No image starts while this file is invalid, and its task reports why.
-                images: read_id_ranges(&data_dir).unwrap_or_default(),
-            }
+        let looked_up = rt::unblock(move || Users {
+            accounts: names.into_iter().filter_map(with_uid).collect(),
+            // No image starts while this file is invalid, and its task reports why.
+            images: read_id_ranges(&data_dir).unwrap_or_default(),
         });
         self.users = looked_up.await;
         let rule = |it: &RestrictedPort| Restriction {
@@ -147,23 +186,27 @@ impl Restrictions {
         self.ports.iter().map(rule).collect()
     }
 
-    /// Whether some user has no account on this host, which may be created later.
-    pub(super) fn lacks_account(&self) -> bool {
-        let mut names = self.ports.iter().flat_map(|it| &it.clients.users);
-        names.any(|it| !self.users.accounts.contains_key(it))
-    }
-
-    /// Logs what the firewall's `tables` reject, once a minute for each user and port.
-    pub(super) async fn log_rejections(&mut self, tables: Vec<String>) -> Infallible {
+    /// Completes when a user has got an account on this host. Until then, logs what the firewall's `tables` reject.
+    pub(super) async fn change(&mut self, tables: Vec<String>) {
         if self.ports.is_empty() || tables.is_empty() {
-            std::future::pending::<()>().await;
+            return std::future::pending().await;
         }
         loop {
             rt::tick(timeouts::REJECTION_POLL_INTERVAL).await;
             self.log_new_rejections(tables.clone()).await;
+            if clock::now() >= self.next_lookup {
+                self.next_lookup = clock::now() + timeouts::FIREWALL_RETRY_INTERVAL;
+                let names = self.ports.iter().flat_map(|it| it.clients.users.clone());
+                let missing =
+                    BTreeSet::from_iter(names.filter(|it| !self.users.accounts.contains_key(it)));
+                if rt::unblock(move || missing.into_iter().any(|it| with_uid(it).is_some())).await {
+                    return;
+                }
+            }
         }
     }
 
+    /// Logs each user and port once a minute.
     pub(super) async fn log_new_rejections(&mut self, tables: Vec<String>) {
         if self.ports.is_empty() {
             return;
@@ -180,17 +223,17 @@ impl Restrictions {
         for (user, port) in new {
             // Tasks on different hosts may have the same port.
             let ports = self.ports.iter().filter(|it| it.port == port);
-            let message = |it: &RestrictedPort| match &user {
-                Some(user) => it.clients.rejection(port, user),
-                None => format!(
-                    "rejected a connection from a private network to port {port} of {}; connect to localhost:{} instead",
-                    it.clients.job, it.exposed
-                ),
-            };
-            for message in BTreeSet::from_iter(ports.map(message)) {
+            for message in BTreeSet::from_iter(ports.map(|it| it.rejection(user.as_deref()))) {
                 log::warn!("{message}");
             }
         }
+    }
+}
+
+fn with_uid(name: String) -> Option<(String, u32)> {
+    match User::from_name(&name) {
+        Ok(Some(user)) => Some((name, user.uid.as_raw())),
+        Ok(None) | Err(_) => name.parse().ok().map(|uid| (name, uid)),
     }
 }
 

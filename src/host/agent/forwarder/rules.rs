@@ -74,11 +74,10 @@ impl fmt::Display for Restriction {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for matches in self.matches() {
             for uids in &self.uids {
-                let (first, last) = (uids.start(), uids.end());
-                writeln!(
-                    f,
-                    "{matches} meta skuid >= {first} meta skuid <= {last} accept"
-                )?;
+                // Older versions of nft cannot load a saved ruleset with a range of one number.
+                let bounds = BTreeSet::from([uids.start(), uids.end()]);
+                let uids = Vec::from_iter(bounds.iter().map(ToString::to_string)).join("-");
+                writeln!(f, "{matches} meta skuid {uids} accept")?;
             }
             // A rule of its own, because it does not match if the set is full.
             writeln!(

@@ -96,6 +96,12 @@ pub(super) fn known_ports(order: &Order) -> BTreeSet<u16> {
     named.map(|(_, port)| *port).chain(fixed).collect()
 }
 
+/// Whether a task connects with other UIDs than its role's. The firewall has to admit them before it starts.
+pub(super) fn has_other_uids(order: &Order) -> bool {
+    let is_other_user = order.identity.is_switched && order.identity.user != order.role;
+    (is_other_user || order.runtime.image_process.is_some()) && !order.runtime.has_private_network()
+}
+
 impl ExposedTasks {
     pub(super) fn add(&self, task: &TaskId, order: &Order, directory: &TaskDirectory) {
         let number = |it: &ExposedPort| {
@@ -125,7 +131,8 @@ impl ExposedTasks {
         self.0.0.lock().jobs.extend(job);
         let has_ports =
             !new.ports.is_empty() || !new.temporary_ports.is_empty() || !new.targets.is_empty();
-        if new.is_private || new.has_own_image || new.closes_other_ports || has_ports {
+        let is_watched = new.closes_other_ports || has_ports || has_other_uids(order);
+        if new.is_private || new.has_own_image || is_watched {
             self.change(|tasks| tasks.insert(task.clone(), new).is_none());
         }
     }
@@ -139,8 +146,7 @@ impl ExposedTasks {
             uid: parent.identity.uid,
             ..ExposedTask::default()
         };
-        // The build of an image may be the first to use the IDs of its role.
-        if new.has_watched_sockets() || parent.runtime.image_process.is_some() {
+        if new.has_watched_sockets() || has_other_uids(parent) {
             self.change(|tasks| tasks.insert(build.clone(), new).is_none());
             self.wait_until_applied().await;
         }

@@ -71,10 +71,8 @@ async fn provide(task: &LocalTask, secrets: &Secrets, watcher: Watcher) -> io::R
         return Ok(end);
     }
     task.shared.exposed.add(&task.id, &order, &task.directory);
-    // The firewall admits an image in the host's network by the IDs of its role, which may be new.
-    let has_host_ids =
-        order.runtime.image_process.is_some() && !order.runtime.has_private_network();
-    if !order.ports.is_empty() || !order.runtime.job_targets().is_empty() || has_host_ids {
+    let has_ports = !order.ports.is_empty() || !order.runtime.job_targets().is_empty();
+    if has_ports || super::exposed::has_other_uids(&order) {
         task.shared.exposed.wait_until_applied().await;
     }
     // Last, so that a task that fails earlier does not pin its instance.

@@ -193,7 +193,9 @@ impl Engine {
 
 /// Omits a target that is not the exposed port: no host reaches it, and another program may listen there.
 fn add_task_ports(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
+    let mut lost = LostTasks::new(tables);
     for task in tables.exposed_tasks() {
+        let task = lost.before(task).unwrap_or(task);
         let runtime = &task.config.runtime;
         if runtime.has_private_network() {
             continue;
