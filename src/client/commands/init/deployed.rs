@@ -96,7 +96,7 @@ impl Deployed {
         free
     }
 
-    /// Without a role in the file, a colleague's deploy would start a second copy of the application.
+    /// Without a role in the file, a colleague could not deploy the application.
     pub(super) fn choose_role(&self, login: &str, project: &mut Project) -> Option<String> {
         if self.role.is_some() {
             return self.role.clone();

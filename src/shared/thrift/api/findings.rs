@@ -15,7 +15,7 @@ thrift_enum! {
         // Replacing the job's tasks would lose a database or other files.
         Database "DATABASE" = 3,
         // Lists the files of the running tasks that are copied into the job's new data directory.
-        TakenOver "TAKEN_OVER" = 4,
+        TakenOver "TAKEN_OVER" = 5,
     }
 
     /// How a plan shows a finding. A client treats an unknown value as a warning.
