@@ -95,12 +95,16 @@ impl Api {
     /// Authorizes a read. A dry run by an authenticated caller also needs the permissions of its submission.
     async fn allow_read(&self, caller: &Caller, request: &Request) -> Result<(), AccessError> {
         if let Request::PopulateJobConfig(args) = request
-            && caller.is_authenticated()
             && let Some((job, methods)) = dry_run::permissions(args)
         {
-            for method in methods {
-                let need = Requirement::Job { method, job: &job };
-                self.access.allow(caller, need).await?;
+            if caller.is_authenticated() {
+                for method in methods {
+                    let need = Requirement::Job { method, job: &job };
+                    self.access.allow(caller, need).await?;
+                }
+            } else if args.inspect_from.is_some() {
+                // The findings name the files of the running tasks.
+                self.access.allow(caller, Requirement::Output(&job)).await?;
             }
         }
         let key = match request {

@@ -6,7 +6,7 @@ use super::Api;
 use crate::{ephemeral, timeouts};
 use aurora_access::Caller;
 use aurora_base::terminal::escape_line;
-use aurora_model::{AgentId, JobKey, ScheduleStatus, ScheduledTask, TaskConfig};
+use aurora_model::{AgentId, JobKey, ReadPolicy, ScheduleStatus, ScheduledTask, TaskConfig};
 use aurora_net::rt;
 use aurora_protocol::inspection::{
     CONFLICT_NOTE, Findings, InspectionCall, InspectionScope, PORTS_NOTE, TASKS_PER_CALL,
@@ -128,7 +128,15 @@ impl Api {
         };
         let mut tasks = Vec::new();
         for job in jobs.into_iter().filter(|it| !hidden.contains(*it)) {
-            tasks.extend(running_services(tables, job));
+            // The notes name the files of the tasks.
+            if caller.is_authenticated()
+                || self
+                    .access
+                    .shows_output(ReadPolicy::Public, caller, job)
+                    .await
+            {
+                tasks.extend(running_services(tables, job));
+            }
         }
         if !args.instances.is_empty() {
             let selected = BTreeSet::from_iter(args.instances.iter().map(|it| i64::from(*it)));

@@ -38,8 +38,6 @@ pub async fn guard(
     }
     let need = match guard {
         RouteGuard::Public => return endpoint.call(request).await,
-        // A browser sends credentials only after a challenge.
-        RouteGuard::Read if path::query(&request, "login").is_some() => Requirement::Internals,
         RouteGuard::Read => Requirement::Read,
         RouteGuard::Internals => Requirement::Internals,
         RouteGuard::Operate(method) => Requirement::Admin { method },
@@ -49,6 +47,14 @@ pub async fn guard(
         Ok(caller) => caller,
         Err(rejection_response) => return Ok(rejection_response),
     };
+    // A browser sends credentials only after a challenge.
+    let access = &request.state().config.access;
+    if matches!(guard, RouteGuard::Read)
+        && path::query(&request, "login").is_some()
+        && let Err(rejection) = access.require_authentication(&caller)
+    {
+        return Ok(rejection_response(access, &rejection));
+    }
     let identified = caller.clone();
     let final_token = caller.final_token.take();
     request.set_ext(caller);

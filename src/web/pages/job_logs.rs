@@ -65,7 +65,16 @@ impl JobLogs {
     /// tasks show the cause, so they are not separated.
     pub(super) fn section(&self, context: &Context, job: &JobKey, has_failed: bool) -> Markup {
         if self.tasks.is_empty() {
-            return html! { @if self.is_restricted { p.soft { "Logs " (context.placeholder()) } } };
+            let is_anonymous = !context.caller.is_authenticated();
+            let can_log_in = is_anonymous && context.app.config.access.challenge().is_some();
+            return html! {
+                @if self.is_restricted {
+                    p.soft {
+                        "Logs " (context.placeholder())
+                        @if can_log_in && context.shows_config(job) { " " a href="?login=true" { "Log in" } }
+                    }
+                }
+            };
         }
         let tails = Vec::from_iter(self.tasks.iter().map(|it| context.app.tails.get(&it.id)));
         let (mut lines, mut notes) = (Vec::new(), BTreeSet::new());

@@ -291,7 +291,21 @@ fn authentication_alone_hides_output_and_files() {
     let page = cluster
         .get(None, &format!("/scheduler/{}/devel/web", role()))
         .1;
-    assert!(page.contains("Logs (private"), "{page}");
+    assert!(
+        page.contains("Logs (private") && page.contains("?login=true"),
+        "{page}"
+    );
+    let login = format!("/scheduler/{}/devel/web?login=true", role());
+    assert_eq!(
+        [None, Some(OWNER)].map(|user| cluster.get(user, &login).0),
+        [401, 200]
+    );
+    let key = format!(
+        r#"{{"role":"{}","environment":"devel","name":"web"}}"#,
+        role()
+    );
+    let plan = format!(r#"{{"description":{{"key":{key}}},"dryRun":true,"inspectFrom":0}}"#);
+    assert_eq!(cluster.api(None, "populateJobConfig", &plan).0, 401);
     cluster.assert_observer_is_private();
     for (method, body) in [("getTasksStatus", r#"{"query":{}}"#), ("getJobs", "{}")] {
         assert!(
