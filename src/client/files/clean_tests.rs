@@ -213,6 +213,15 @@ fn private_files_must_be_tracked_named_or_excluded() {
     assert_eq!(rejected(&[".", "./tls.pem"]), "lib/a.env");
     fs::write(root.path().join(".auroraignore"), "a.env").unwrap();
     assert_eq!(rejection(root.path(), &[".", "tls.pem"]), "");
+    let mut moved = packed(root.path(), "tls.pem").unwrap();
+    moved.tree.target = "conf/tls.pem".into();
+    moved.contents.get_or_init(Default::default);
+    let archives = [packed(root.path(), ".").unwrap(), moved].map(Arc::new);
+    assert!(
+        review::check_selection(&archives)
+            .unwrap_err()
+            .contains("tls.pem")
+    );
 }
 
 #[test]

@@ -4,7 +4,9 @@ use regex_lite::Regex;
 use std::path::Path;
 use std::sync::LazyLock;
 
-const ENV_NAME: &str = r"(?i)^(\.env([._~-].*)?|\.envrc|\.flaskenv|\.dev\.vars|.*\.env)$";
+const ENV_NAME: &str = r"(?ix) ^(
+    \.env([._~-].*)? | \.envrc | \.flaskenv | \.dev\.vars | .*\.env(~|[._-](backup|bak|local|old|orig|save))?
+)$";
 
 /// A variable that has a value, in any dialect of env files. A byte order mark may precede it.
 const SETTING: &str = r#"(?mx)
@@ -13,9 +15,9 @@ const SETTING: &str = r#"(?mx)
     ([^\s"'\x23] | \x23\S | ["']\s*[^\s"'])"#;
 
 /// A private key in PEM, also inside a string, or in the format of PuTTY or age. A program that only mentions the
-/// header has no key after it.
+/// header has no key after it, and an example has words there.
 const KEY: &str = r"(?mx)
-    ^-----BEGIN[A-Z0-9\x20]*PRIVATE\x20KEY(\x20BLOCK)?-----\s+[A-Za-z0-9+/]
+    ^-----BEGIN[A-Z0-9\x20]*PRIVATE\x20KEY(\x20BLOCK)?-----\s+([A-Za-z0-9+/=]+\x20*\r?$|[\w-]+:\x20)
     | PRIVATE\x20KEY-----(\s|\\[rn])+[A-Za-z0-9+/]{40}
     | ^PuTTY-User-Key-File-\d: | ^AGE-SECRET-KEY-1[A-Z0-9]{58}";
 
@@ -29,10 +31,12 @@ const SUSPECT_NAME: &str = r"(?ix) ^(
       (([._-].*)? \.(json|ya?ml|toml|ini|cfg|conf|txt))?
 )$";
 
-const EXAMPLE_NAME: &str = r"(?i)(^|[._-])(dist|example|sample|template|tmpl|tpl)($|[._-])";
+/// Only the file's type may follow the word, so `example.com.env` is no example.
+const EXAMPLE_NAME: &str = r"(?ix) (^|[._-]) (dist|example|sample|template|tmpl|tpl)
+    (\.(env|json|ya?ml|toml|ini|cfg|conf|txt))? $";
 
 /// Git ignores these as a whole, and the keys in them are published test data.
-const DEPENDENCIES: [&str; 3] = ["node_modules", "site-packages", "vendor"];
+const DEPENDENCIES: [&str; 2] = ["node_modules", "site-packages"];
 
 struct Patterns {
     env_name: Regex,
@@ -65,7 +69,8 @@ pub(super) enum Evidence {
 /// Whether the evidence may come after the start of a file: settings follow comments, and a key its certificates.
 pub(super) fn needs_whole_file(path: &Path, head: &[u8]) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    head.starts_with(b"-----BEGIN ") || PATTERNS.env_name.is_match(&name)
+    let mut lines = head.split(|it| *it == b'\n');
+    is_env_file(&name) || lines.any(|it| it.starts_with(b"-----BEGIN "))
 }
 
 /// Examines a file that starts with `text`. Its `path` is relative to the job file.
@@ -74,7 +79,7 @@ pub(super) fn evidence(path: &Path, text: &str) -> Option<Evidence> {
     let has_key = || KEY_PARTS.iter().any(|it| text.contains(it)) && PATTERNS.key.is_match(text);
     if is_dependency(path) {
         None
-    } else if PATTERNS.env_name.is_match(&name) {
+    } else if is_env_file(&name) {
         let has_content = PATTERNS.setting.is_match(text) || has_key();
         (has_content && !is_example(&name)).then_some(Evidence::Content)
     } else if has_key() {
@@ -85,14 +90,23 @@ pub(super) fn evidence(path: &Path, text: &str) -> Option<Evidence> {
     }
 }
 
+/// Whether a file has the name of an env file.
+pub(crate) fn is_env_file(name: &str) -> bool {
+    PATTERNS.env_name.is_match(name)
+}
+
 /// Whether a file name marks an example, as `.env.example` does.
 pub(crate) fn is_example(name: &str) -> bool {
     PATTERNS.example_name.is_match(name)
 }
 
 pub(super) fn is_dependency(path: &Path) -> bool {
-    path.iter()
-        .any(|part| DEPENDENCIES.iter().any(|it| part == *it))
+    // Composer, Bundler and Go put each package at least two levels below `vendor`.
+    let is_vendored = path.iter().skip_while(|it| *it != "vendor").count() > 3;
+    is_vendored
+        || path
+            .iter()
+            .any(|part| DEPENDENCIES.iter().any(|it| part == *it))
 }
 
 #[cfg(test)]
@@ -115,7 +129,20 @@ mod tests {
             (".env.ts", "export const a = 1;", None),
             (".env.example", "A=1", None),
             (".env.local.sample", "A=1", None),
-            (".env.example.local", "A=1", None),
+            ("example.com.env", "A=1", Some(Content)),
+            ("prod.env.bak", "A=1", Some(Content)),
+            ("vendor/.env", "A=1", Some(Content)),
+            ("vendor/acme/tls/test.pem", &pem, None),
+            (
+                "key.pem.example",
+                &format!("{header}\nYOUR KEY HERE\n"),
+                None,
+            ),
+            (
+                "old.pem",
+                &format!("{header}\nProc-Type: 4,ENCRYPTED\n"),
+                Some(Content),
+            ),
             ("example.env", "A=1", None),
             (".env.distant", "A=1", Some(Content)),
             ("Makefile", "A=1", None),

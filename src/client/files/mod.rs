@@ -17,7 +17,7 @@ mod tests;
 
 pub(crate) use archive::Archive;
 pub(crate) use checkout::git_paths;
-pub(crate) use credentials::is_example;
+pub(crate) use credentials::{is_env_file, is_example};
 pub(crate) use selection::is_git_ignored;
 
 use crate::exit::{CommandError, Exit, Outcome};

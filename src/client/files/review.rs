@@ -93,7 +93,7 @@ enum Node {
 pub(super) struct Contents {
     nodes: Vec<(PathBuf, Node)>,
     hazards: BTreeMap<Hazard, Vec<String>>,
-    /// The local env files and private keys that Git does not track.
+    /// The env files and private keys that Git does not track, by their paths in the archive.
     private: Vec<PathBuf>,
     /// The local files that the archive would have, if its checkout were not sparse.
     absent: Vec<PathBuf>,
@@ -167,7 +167,7 @@ impl Contents {
         let evidence = credentials::evidence(Path::new(&tree.shown(&source)), head);
         let evidence = evidence.filter(|_| !checkout::is_tracked(&source));
         if evidence == Some(Evidence::Content) {
-            self.private.push(source.clone());
+            self.private.push(path.to_owned());
         }
         let checks = [
             (Hazard::Credential, evidence == Some(Evidence::Name)),
@@ -378,15 +378,23 @@ impl Node {
 /// Rejects the archives of a job if they have private files that the job does not name, or lack tracked files.
 pub(super) fn check_selection(archives: &[Arc<Archive>]) -> Result<(), String> {
     let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    let named = Vec::from_iter(archives.iter().map(|it| real(&it.tree.source)));
+    // A file that is named for one place must not also arrive at another with its directory.
+    let place = |tree: &Tree, path: &Path| {
+        (
+            real(&tree.source_of(path)),
+            path.to_owned(),
+            tree.mount.clone(),
+        )
+    };
+    let named = Vec::from_iter(archives.iter().map(|it| place(&it.tree, &it.tree.target)));
     let (mut private, mut absent) = (BTreeSet::new(), BTreeSet::new());
     for (Archive { tree, .. }, contents) in read_contents(archives)? {
         let shown = |it: &PathBuf| escape_line(&tree.shown(it));
         let unnamed = contents
             .private
             .iter()
-            .filter(|it| !named.contains(&real(it)));
-        private.extend(unnamed.map(shown));
+            .filter(|it| !named.contains(&place(tree, it)));
+        private.extend(unnamed.map(|it| shown(&tree.source_of(it))));
         absent.extend(contents.absent.iter().map(shown));
     }
     if !private.is_empty() {
@@ -394,7 +402,7 @@ pub(super) fn check_selection(archives: &[Arc<Archive>]) -> Result<(), String> {
             "The upload has env files or private keys that Git does not track:\n  {}\nUploads are stored unencrypted, \
              and a web server may publish them. Exclude each file in .auroraignore, and give the job its values with \
              \"aurora secret import\" or Secret(). To upload one anyway, add its path to `files`, as in \
-             files=['.', 'PATH'].",
+             files=['.', 'PATH']. Git tracks nothing outside a checkout that it can read.",
             Vec::from_iter(private).join("\n  ")
         ));
     }

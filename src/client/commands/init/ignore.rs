@@ -3,7 +3,7 @@
 use super::project::Project;
 use super::tree::{Tree, file_contains, file_name};
 use crate::args::default_file::is_file;
-use crate::files::is_example;
+use crate::files::{is_env_file, is_example};
 use aurora_base::config_file;
 use aurora_protocol::inspection::SQLITE_JOURNALS;
 use std::collections::BTreeSet;
@@ -34,9 +34,21 @@ pub(super) fn write(project: &mut Project, tree: &Tree) -> io::Result<()> {
         excluded.push(literal_pattern(path));
         excluded.extend(SQLITE_JOURNALS.map(|it| literal_pattern(path) + it));
     }
+    let env_files = tree.files.iter().map(String::as_str);
+    let env_files = env_files.filter(|it| is_env_file(file_name(it)) && !is_example(file_name(it)));
+    let remaining = env_files.clone().filter(|it| !is_always_excluded(it));
+    excluded.extend(
+        remaining
+            .filter(|it| !tree.committed.contains(*it))
+            .map(literal_pattern),
+    );
     // Paths that are uploaded although an exclusion pattern matches them.
-    let mut reincluded =
-        BTreeSet::from_iter(tree.committed.iter().filter(|it| is_env_file(it)).cloned());
+    let mut reincluded = BTreeSet::from_iter(
+        tree.committed
+            .iter()
+            .filter(|it| is_always_excluded(it))
+            .cloned(),
+    );
     // Only Git can distinguish files that the application wrote in a local run from the project's own files.
     for directory in directories
         .iter()
@@ -62,8 +74,6 @@ pub(super) fn write(project: &mut Project, tree: &Tree) -> io::Result<()> {
     let describe = |heading: &str, paths: Vec<&str>| {
         (!paths.is_empty()).then(|| format!("{heading}: {}", paths.join(" ")))
     };
-    let env_files = tree.files.iter().map(String::as_str);
-    let env_files = env_files.filter(|it| is_env_file(it) && !is_example(file_name(it)));
     let private = env_files.chain(databases.iter().copied());
     let (uploaded, local) = private.partition(|it| tree.committed.contains(*it));
     project.urgent_notes.extend(describe(
@@ -96,7 +106,8 @@ fn placeholders(directory: &str, tree: &Tree) -> Vec<String> {
     paths
 }
 
-fn is_env_file(path: &str) -> bool {
+/// Whether one of the patterns for env files in [`ALWAYS_EXCLUDED`] matches.
+fn is_always_excluded(path: &str) -> bool {
     path.ends_with(".env") || file_name(path).starts_with(".env.")
 }
 
