@@ -85,11 +85,7 @@ impl Schedule {
             return Err(format!("longer than {MAX_LENGTH} characters"));
         }
         let expanded = fields::expand(text)?;
-        let mut syntax = if expanded == text {
-            Syntax::Upstream
-        } else {
-            Syntax::Crontab
-        };
+        let mut syntax = Syntax::Upstream;
         let [minutes, hours, days, months, weekdays] = fields::split(expanded)?;
         let mut schedule = Self {
             minutes: MINUTE.read(minutes, &mut syntax)?,
@@ -105,6 +101,10 @@ impl Schedule {
         // COMPAT: for upstream, `1-31` and `0-6` are wildcards. For cron, only a field that begins with `*` is one.
         schedule.is_either_day =
             syntax == Syntax::Crontab && !days.starts_with('*') && !weekdays.starts_with('*');
+        // Surrounding whitespace must not change the meaning.
+        if expanded != text {
+            syntax = Syntax::Crontab;
+        }
         if schedule.ever_runs() {
             Ok((schedule, syntax))
         } else {
