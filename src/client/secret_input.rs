@@ -114,13 +114,17 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
 
 /// Reads a `.env` file, or stdin for `-`.
 pub(crate) fn read_env_file(path: &str) -> Result<aurora_env_file::EnvFile, String> {
+    aurora_env_file::parse(&read_text(path)?).map_err(|error| error.to_string())
+}
+
+/// Reads the text of a file with secrets, or stdin for `-`.
+pub(crate) fn read_text(path: &str) -> Result<String, String> {
     disable_core_dumps();
     let text = match path {
         "-" => aurora_base::config_file::read_from(io::stdin()),
         path => aurora_base::config_file::read(path.as_ref()),
     };
-    aurora_env_file::parse(&text.map_err(|error| error.to_string())?)
-        .map_err(|error| error.to_string())
+    text.map_err(|error| error.to_string())
 }
 
 /// Whether a variable of a `.env` file is set by the job itself, or describes the developer's machine.

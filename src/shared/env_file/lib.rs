@@ -19,6 +19,8 @@ const EXPANDED: &str = "has a $NAME that is replaced with the value of an earlie
 const NOT_EXPANDED: &str = "has a $NAME that is kept as it is, because no earlier line sets it; put the value in \
      single quotes if that is intended";
 
+const NOT_RUN: &str = "has backticks, which quote the value and run no command; use single quotes if that is intended";
+
 /// The shortest line at which common tools wrap base64.
 const BASE64_WIDTH_MIN: usize = 60;
 
@@ -34,14 +36,33 @@ pub struct Variable {
 pub struct EnvFile {
     pub variables: Vec<Variable>,
     pub warnings: Vec<String>,
+    /// See [`parse_repository`].
+    is_repository: bool,
 }
 
 /// # Errors
 ///
 /// A line is not a valid assignment.
 pub fn parse(text: &str) -> Result<EnvFile, ParseError> {
+    read(text, false)
+}
+
+/// Reads the settings of a restic repository. Such text is stored, and its password must never change. So `# ` within
+/// a word is no comment, and nothing is rejected as ambiguous.
+///
+/// # Errors
+///
+/// A line is not a valid assignment.
+pub fn parse_repository(text: &str) -> Result<EnvFile, ParseError> {
+    read(text, true)
+}
+
+fn read(text: &str, is_repository: bool) -> Result<EnvFile, ParseError> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let mut file = EnvFile::default();
+    let mut file = EnvFile {
+        is_repository,
+        ..EnvFile::default()
+    };
     let mut lines = text.lines().zip(1..);
     while let Some((text, line)) = lines.next() {
         let text = text.trim_start();
@@ -72,7 +93,7 @@ impl EnvFile {
         if !is_identifier(name) {
             return Err(NOT_AN_ASSIGNMENT);
         }
-        if self.is_base64_tail(text.trim_end(), line) {
+        if !self.is_repository && self.is_base64_tail(text.trim_end(), line) {
             return Err(BASE64_TAIL);
         }
         let mut chars = right.trim_start().chars();
@@ -82,9 +103,12 @@ impl EnvFile {
             Some('“' | '”' | '„' | '‘' | '’') => {
                 return Err("quote the value with ' or \"");
             }
-            _ => self.expand(unquoted(right)?, false, line)?,
+            _ => self.expand(unquoted(right, self.is_repository)?, false, line)?,
         });
         value.check().map_err(InvalidSecret::as_str)?;
+        if right.trim_start().starts_with('`') && value.0.contains(' ') {
+            self.warnings.push(format!("line {line} {NOT_RUN}"));
+        }
         if let Some(at) = self.variables.iter().position(|it| it.name == name) {
             let earlier = self.variables.remove(at).line;
             self.warnings.push(format!(
@@ -104,11 +128,17 @@ impl EnvFile {
                 .all(|it| it.is_ascii_alphanumeric() || "+/-_".contains(it))
         };
         let follows_full_line = self.variables.last().is_some_and(|it| {
-            it.line + 1 == line && it.value.0.len() >= BASE64_WIDTH_MIN && is_base64(&it.value.0)
+            // The value may have a prefix, such as `base64:`.
+            let start = it.value.0.len().checked_sub(BASE64_WIDTH_MIN);
+            it.line + 1 == line
+                && start
+                    .and_then(|at| it.value.0.get(at..))
+                    .is_some_and(is_base64)
         });
         let is_mixed_case = data.contains(char::is_lowercase) && data.contains(char::is_uppercase);
+        let is_short = data.len() == 3 && data.contains(char::is_lowercase);
         let is_padded = is_base64(data) && text.len().is_multiple_of(4);
-        follows_full_line && is_padded && (is_mixed_case || text.ends_with("=="))
+        follows_full_line && is_padded && (is_mixed_case || is_short || text.ends_with("=="))
     }
 
     /// Expands references to earlier variables, and the escapes of a value in double quotes.
@@ -133,9 +163,10 @@ impl EnvFile {
                     Some(escaped @ ('"' | '\\' | '$' | '`')) => value.push(escaped),
                     Some(other) => value.extend(['\\', other]),
                 },
-                '\\' if rest.strip_prefix('$').is_some_and(|it| {
-                    it.starts_with('{') || value_of(split_name(it).0).is_some()
-                }) =>
+                '\\' if !self.is_repository
+                    && rest.strip_prefix('$').is_some_and(|it| {
+                        it.starts_with('{') || value_of(split_name(it).0).is_some()
+                    }) =>
                 {
                     return Err(ESCAPED_REFERENCE);
                 }
@@ -179,15 +210,16 @@ fn split_name(text: &str) -> (&str, &str) {
 }
 
 /// Returns a value without its comment and surrounding whitespace.
-fn unquoted(text: &str) -> Result<&str, &'static str> {
+fn unquoted(text: &str, is_repository: bool) -> Result<&str, &'static str> {
     // Invisible spaces at the end of the line must not cut the last character off a password such as `abc#`.
     let text = text.trim_end();
     let mut marks = text.match_indices('#').map(|(at, _)| text.split_at(at));
     let comment = marks.find(|(before, after)| {
         before.ends_with(char::is_whitespace)
-            || after
-                .trim_start_matches('#')
-                .starts_with(char::is_whitespace)
+            || !is_repository
+                && after
+                    .trim_start_matches('#')
+                    .starts_with(char::is_whitespace)
     });
     let value = comment.map_or(text, |(before, _)| before).trim();
     if value.ends_with('\\') {
@@ -264,6 +296,20 @@ mod tests {
             ("A='a# b'# note", "a# b"),
         ] {
             assert_eq!(value_of(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn stored_settings_of_a_repository_keep_their_meaning() {
+        let file = parse_repository("B=x\nA=C# is \\$B # note").unwrap();
+        assert_eq!(file.variables[1].value.0, "C# is \\x");
+    }
+
+    #[test]
+    fn wrapped_base64_is_rejected_after_a_prefix_and_with_a_short_tail() {
+        for tail in ["AbcdxQ==", "a1c="] {
+            let text = format!("KEY=base64:{}\n{tail}", "Ab1/".repeat(16));
+            assert!(parse(&text).is_err(), "{tail}");
         }
     }
 

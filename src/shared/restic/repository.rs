@@ -49,7 +49,7 @@ impl Repository {
     ///
     /// It is invalid or incomplete.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        let file = aurora_env_file::parse(text.trim_start_matches('\u{feff}'));
+        let file = aurora_env_file::parse_repository(text.trim_start_matches('\u{feff}'));
         let file = file.map_err(|error| Error::new(BackupFault::Settings, error.to_string()))?;
         Self::new(
             file.variables

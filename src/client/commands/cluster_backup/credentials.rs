@@ -75,7 +75,8 @@ fn from_environment() -> Variables {
 }
 
 fn from_file(ctx: &mut Context<'_>, path: &str) -> Outcome<Variables> {
-    let file = secret_input::read_env_file(path)
+    let file = secret_input::read_text(path)
+        .and_then(|it| aurora_env_file::parse_repository(&it).map_err(|it| it.to_string()))
         .map_err(|error| CommandError::parameter(format!("{path}: {error}")))?;
     for warning in &file.warnings {
         ctx.warn(&format!("{path}: {warning}"));
