@@ -232,6 +232,13 @@ fn revert_of_a_file_keeps_counts_secret_values_and_new_jobs() {
     set_secret_in(&world, &key("key"), "applied");
     run(&world, "restart --new-secrets api", 0);
     set_secret_in(&world, &key("key"), "undeployed");
+    let ambiguous = world.client(&["revert", &write(&world, &jobs)]);
+    let output = aurora_harness::world::text(&ambiguous);
+    assert!(
+        !ambiguous.status.success() && output.contains("either change"),
+        "{output}"
+    );
+    run(&world, "revert api", 0);
     let output = run(&world, &format!("revert {}", write(&world, &jobs)), 0);
     assert_has(
         &output,
@@ -241,7 +248,7 @@ fn revert_of_a_file_keeps_counts_secret_values_and_new_jobs() {
             "report: reverted",
         ],
     );
-    await_version(&world, "api", "1 applied");
+    await_version(&world, "api", "1 new");
     assert_eq!(super::plans::active(&world, "api").len(), 2);
     assert_eq!(super::plans::active(&world, "added").len(), 1);
 }

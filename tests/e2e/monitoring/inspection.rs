@@ -70,7 +70,7 @@ fn database_in_the_sandbox_is_reported_before_it_is_lost() {
             "--healthcheck-interval-seconds=1",
         ];
         let output = text(&world.client(&[&["restart", &job], &pace[..]].concat()));
-        assert!(output.contains("or its secrets"), "{output}");
+        assert!(output.contains("--new-secrets"), "{output}");
         output.contains("database shop.db")
     });
     wait("the warning of scaling down", || {

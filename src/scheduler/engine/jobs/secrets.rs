@@ -33,17 +33,16 @@ pub(crate) fn with_current_versions(
     Ok(config)
 }
 
-/// Like [`with_current_versions`], but keeps each version of `kept` that is still stored.
+/// Like [`with_current_versions`], but keeps each version in `kept` that is still stored. The last one wins.
 pub(crate) fn with_versions_of(
     step: &Step<'_>,
     config: &Arc<TaskConfig>,
-    kept: &TaskConfig,
+    kept: &[&TaskConfig],
 ) -> Result<Arc<TaskConfig>, Reply> {
     let mut config = with_current_versions(step, config)?;
-    let stored = kept
-        .runtime
-        .secret_refs()
-        .filter(|it| is_stored(&step.tables, &kept.job, it));
+    let job = config.job.clone();
+    let kept = kept.iter().flat_map(|it| it.runtime.secret_refs());
+    let stored = kept.filter(|it| is_stored(&step.tables, &job, it));
     copy_versions(&mut config, stored);
     super::file_times::assign(step, &mut config);
     Ok(config)

@@ -45,7 +45,7 @@ pub(crate) fn run(step: &mut Step<'_>, command: &TemporaryCommand) -> Result<Rep
         TemporaryKind::Build(job) => {
             let config = Arc::new(build_config(&job.task, key));
             // A job file names no versions. A revert names those that its tasks will have.
-            let config = secrets::with_versions_of(step, &config, &job.task)?;
+            let config = secrets::with_versions_of(step, &config, &[&job.task])?;
             let hosts = build_hosts(&step.tables, &connections, &job.task, 0..job.instance_count);
             for (instance, host) in (0..).zip(hosts) {
                 launch(step, &config, instance, host, reason())?;

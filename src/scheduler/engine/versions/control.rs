@@ -81,10 +81,11 @@ fn reverted_config(
     current: &JobVersion,
     target: &JobVersion,
 ) -> Result<Arc<TaskConfig>, Reply> {
+    let own = &target.job.task;
     if !differs_only_in_secrets(current, target) {
-        return secrets::with_versions_of(step, &target.job.task, &current.job.task);
+        return secrets::with_versions_of(step, own, &[own, &current.job.task]);
     }
-    let config = secrets::with_versions_of(step, &target.job.task, &target.job.task)?;
+    let config = secrets::with_versions_of(step, own, &[own])?;
     let lost = target
         .job
         .task

@@ -154,7 +154,7 @@ impl ChangedJob<'_> {
         if self.change.version == 0 {
             return Err("that deploy only scaled or started it, without a new version");
         }
-        // New secret values since the deploy do not keep the job from going back with the others.
+        // A job that has only got new secret values since the deploy has not gone back.
         let deployed = self.record.version(self.change.version);
         let Some(deployed) = deployed.filter(|it| control::differs_only_in_secrets(current, it))
         else {
@@ -251,6 +251,14 @@ impl<'a> Deploy<'a> {
             (_, Some(obstacle)) | (Err(obstacle), _) => return Ok(skipped_job(job, obstacle)),
             (Ok(version), None) => version,
         };
+        let deployed = record.version(changed.change.version);
+        if deployed.is_some_and(|it| !it.matches(&record.current().job)) {
+            let cluster = &step.context.options.cluster;
+            return Err(Reply::invalid(format!(
+                "Job {job} has got new secret values since that deploy, so a revert could mean either change. Name \
+                 the job: 'aurora revert {cluster}/{job}' brings back the earlier values, and --to chooses a version."
+            )));
+        }
         if record
             .version(version)
             .is_some_and(|it| control::differs_only_in_secrets(record.current(), it))
