@@ -448,6 +448,39 @@ fi
 - Without systemd, monit replaces a hung daemon with its default timeouts. The
   init script kills a scheduler after 20 seconds, and its status action exits
   with 4 if an ordinary user cannot tell.
+- An exposed port that is neither HTTP nor public admits only its role and root,
+  from the upgrade of each host on. If other roles or users connect to it,
+  follow the steps in upgrade.md, which add users=[...] or http=True to its
+  Expose. Other hosts reach the task's own port only if it equals the exposed
+  port or is announced, and images in a private network must use localhost. The
+  ports of aurora run admit only its role and root.
+- At level 10, the next deploy that changes an isolated job closes the TCP ports
+  that it neither exposes nor announces to machines outside the cluster. aurora
+  doctor lists them beforehand. Give those that must stay open an Expose with
+  target and public=True.
+- An upload with an env file or a private key that Git does not track is
+  rejected, also outside a checkout and for an unchanged job. Exclude the file
+  in .auroraignore, or name it in files. Change credentials that were uploaded.
+- A sparse checkout that lacks files of the upload is rejected: disable it, or
+  exclude them. With Git 2.30 or earlier, ignored files in an untracked
+  directory are no longer uploaded.
+- With an authentication mechanism, the output and files of tasks need a login
+  with the permission taskOutput, and port 1338 denies task pages. Grant that
+  permission, or set -public_reads=true on every scheduler.
+- A file without role is rejected if another role has that application with
+  those jobs. Write the role into the file, and upgrade the clients: older ones
+  get neither this error nor the former warning.
+- start, scale, run and revert keep the deployed values of secrets. aurora
+  restart --new-secrets applies the latest ones without a job file, and is
+  rolled back like a deploy. Use it in scripts that applied a secret with stop
+  and start, or with revert. A permission that lists methods needs applySecrets.
+  secret remove rejects a secret of a job that is scaled to zero.
+- NAME= in an env file is an empty value, and replaces a stored one. secret set
+  --empty stores one too. A # before a space starts a comment, backticks quote,
+  and \${NAME} without quotes is an error. Once the schedulers are upgraded,
+  import files with such lines again, and add the empty names to env. The
+  settings of restic repositories are read as before.
+- At level 10, schedules accept the syntax of crontab(5), apart from @reboot.
 
 * Mon Jan 04 2027 The Aurora developers <aurora@aurora.invalid> - 0.9.0-1
 - Feature level 9. Read upgrade.md in the manual first: it lists the changes
