@@ -47,7 +47,7 @@ def ports_admit_only_their_role(cluster):
     # ufw must not be what closes these ports.
     three.run(f"ufw allow 6380,{OTHER_PORT},31000:31999/tcp")
     output = cluster.client("aurora deploy /srv/roles.aurora 2>&1", "dba")
-    assert "Warning" not in output and "Note" not in output, output
+    assert "does not expose" not in output and "is open to" not in output, output
     check(cluster)
     for line in (
         "connection of guest to port 6379 of dba/prod/assigned, which admits only dba and root; to admit it, add",

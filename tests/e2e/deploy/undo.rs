@@ -233,7 +233,7 @@ fn revert_of_a_file_keeps_counts_secret_values_and_new_jobs() {
     run(&world, "restart --new-secrets api", 0);
     set_secret_in(&world, &key("key"), "undeployed");
     let ambiguous = world.client(&["revert", &write(&world, &jobs)]);
-    let output = aurora_harness::world::text(&ambiguous);
+    let output = text(&ambiguous);
     assert!(
         !ambiguous.status.success() && output.contains("either change"),
         "{output}"
