@@ -256,8 +256,8 @@ impl<'a> Deploy<'a> {
             let cluster = &step.context.options.cluster;
             return Err(Reply::invalid(format!(
                 "Job {job} has got new secret values since that deploy, so a revert could mean either change. Name \
-                 the job: 'aurora revert {cluster}/{job}' brings back the earlier values, and a number after it chooses \
-                 a version."
+                 the job: 'aurora revert {cluster}/{job}' brings back the earlier values, and a number after it \
+                 chooses a version."
             )));
         }
         if record
