@@ -4,9 +4,10 @@ use super::respond::{self, Handled, ReadResult};
 use super::{Api, Origin};
 use aurora_access::Caller;
 use aurora_engine::command::{Command, DeployCommand, JobAction, JobCommand};
-use aurora_model::{JobKey, UpdateSettings, is_identifier};
+use aurora_model::job_data::JobData;
+use aurora_model::{JobKey, TaskConfig, UpdateSettings, is_identifier};
 use aurora_policy::update::check_settings;
-use aurora_storage::{Application, JobState, Tables};
+use aurora_storage::{Application, JobRecord, JobState, Tables};
 use aurora_thrift::api::{
     ApplicationJob, DeployedJob, Deployment, GetApplication, GetApplicationResult,
 };
@@ -118,14 +119,16 @@ impl Api {
     }
 }
 
-/// Rejects a new job whose role is only a default, if another role has that job in an application of the same name.
+/// Rejects a new job whose role is only a default, if another role has that job in the same application. The default
+/// name of an application is that of its checkout, so one with the same jobs and this job's command counts too.
 ///
-/// This applies whether or not the caller may read the other job. It reveals only that job's role.
+/// This applies whether or not the caller may read the other job.
 pub(super) fn check_second_copy(
     tables: &Tables,
-    job: &JobKey,
+    config: &TaskConfig,
     deployment: &Deployment,
 ) -> Result<(), respond::Rejection> {
+    let job = &config.job;
     let application = deployment.application.as_ref();
     let name = application.and_then(|it| it.name.as_deref());
     let Some(name) = name.filter(|_| deployment.has_default_role) else {
@@ -137,21 +140,47 @@ pub(super) fn check_second_copy(
     {
         return Ok(());
     }
-    let original = tables.stored_records().find(|it| {
-        (it.key().environment(), it.key().name()) == (job.environment(), job.name())
-            && *it.state() != JobState::Killed
-            && it.application().is_some_and(|it| it.name == name)
+    let is_live = |it: &&JobRecord| *it.state() != JobState::Killed;
+    let has_siblings = |record: &JobRecord| {
+        let names = Vec::from_iter(
+            tables
+                .application_of(record.key())
+                .filter(is_live)
+                .map(|it| it.key().name()),
+        );
+        deployment
+            .siblings
+            .iter()
+            .all(|it| it == job.name() || names.contains(&it.as_str()))
+    };
+    let mut others = tables.stored_records().map(|it| &**it).filter(is_live);
+    let original = others.find_map(|it| {
+        let application = &it.application()?.name;
+        let is_copy = (it.key().environment(), it.key().name()) == (job.environment(), job.name())
+            && (application == name
+                || has_same_command(&it.current().job.task, config) && has_siblings(it));
+        is_copy.then_some((it.key().role(), application))
     });
-    let Some(original) = original else {
+    let (own, Some((other, name))) = (job.role(), original) else {
         return Ok(());
     };
-    let (own, other) = (job.role(), original.key().role());
     Err(respond::invalid(format!(
-        "The role {other} already runs the application '{name}'. The job file names no role, so this would start a \
-         second copy as {own}, with its own cron runs and data. To update the existing application, set \
-         role='{other}' in the job file, and deploy as that user; see \"Share a role\" in remote.md. For a separate \
-         copy, set role='{own}'."
+        "The role {other} already runs an application '{name}' with such jobs, and the job file names no role. If \
+         this is the same application, set role='{other}' and application='{name}' in the file, and deploy as that \
+         user; see \"Share a role\" in remote.md. For another project, or a second copy with its own cron runs and \
+         data, set role='{own}'."
     )))
+}
+
+fn has_same_command(a: &TaskConfig, b: &TaskConfig) -> bool {
+    let commands = |config: &TaskConfig| {
+        let data = config.executor.as_ref().and_then(|it| it.data.as_deref());
+        let processes = JobData::parse(data.unwrap_or_default()).into_processes();
+        Vec::from_iter(processes.map(|it| it.cmdline))
+    };
+    a.container == b.container
+        && a.runtime.image_process == b.runtime.image_process
+        && commands(a) == commands(b)
 }
 
 pub(super) fn check_job_count(count: usize) -> Result<(), respond::Rejection> {

@@ -151,7 +151,7 @@ impl Api {
             ..invalid
         })?;
         if let Some(deployment) = &args.deployment {
-            check_second_copy(&self.scheduler.tables(), &job.key, deployment)?;
+            check_second_copy(&self.scheduler.tables(), &job.task, deployment)?;
         }
         self.check_exposed_ports(&job.task)?;
         self.resolve_secrets(&mut job.task).await?;

@@ -421,7 +421,7 @@ fn second_copy_of_an_application_needs_a_stated_role() {
         fs::write(world.path(".netrc"), netrc).unwrap();
         let source = format!(
             "application = '{application}'
-jobs = [Job(name=it, cron_schedule='0 3 1 1 *', command='true', {fields}) for it in ['invoices', 'mail']]"
+jobs = [Job(name=it, cron_schedule='0 3 1 1 *', command='true')({fields}) for it in ['invoices', 'mail']]"
         );
         let file = write_jobs(&world, &source);
         let output = world.client(&[&["deploy", &file], flags].concat());
@@ -443,7 +443,9 @@ jobs = [Job(name=it, cron_schedule='0 3 1 1 *', command='true', {fields}) for it
         );
     }
     assert!(!run(&world, "status", 0).contains("bob"));
-    deploy_as("bob", "other", "", &["--dry-run"], 0);
+    // A checkout under another name has the same command, and another project does not.
+    deploy_as("bob", "billing-main", "", &["--dry-run"], 10);
+    deploy_as("bob", "other", "command='false'", &["--dry-run"], 0);
     deploy_as("bob", "billing", "environment='staging'", &["--dry-run"], 0);
     // A copy of one job does not allow a copy of the others.
     deploy_as("bob", "billing", "role='bob'", &["mail"], 0);
