@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 const ENV_NAME: &str = r"(?ix) ^(
-    \.env([._~-].*)? | \.envrc | \.flaskenv | \.dev\.vars | .*\.env(~|[._-](backup|bak|local|old|orig|save))?
+    \x23?\.env([^a-z0-9].*)? | \.envrc | \.flaskenv | \.dev\.vars | .*\.env(~|[._-](backup|bak|local|old|orig|save))?
 )$";
 
 /// A variable that has a value, in any dialect of env files. A byte order mark may precede it.
@@ -130,6 +130,9 @@ mod tests {
             (".env.example", "A=1", None),
             (".env.local.sample", "A=1", None),
             ("example.com.env", "A=1", Some(Content)),
+            (".env copy", "A=1", Some(Content)),
+            ("#.env#", "A=1", Some(Content)),
+            (".environment", "A=1", None),
             ("prod.env.bak", "A=1", Some(Content)),
             ("vendor/.env", "A=1", Some(Content)),
             ("vendor/acme/tls/test.pem", &pem, None),
