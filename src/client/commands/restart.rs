@@ -122,7 +122,12 @@ fn apply_secrets(session: &mut Session<'_, '_>, args: &Restart, key: &ClusterJob
                 .key
                 .ok_or_else(|| CommandError::missing("update key"))?;
             session.ctx.report("update", update.id.clone());
-            service::await_update(session, key, &update, timeouts::ROLLOUT)?;
+            let end = service::follow(session, key, &update, service::Reached::End, timeouts::ROLLOUT)?;
+            end.map_err(|mut error| {
+                error.message += "\nOnly the values of secrets have changed. They are still the latest ones, which the \
+                                  next deploy applies too. If one is wrong, correct it with 'aurora secret set'.";
+                error
+            })?;
         } else if before.kind == Some(JobKind::Batch) {
             let after = status(session, key)?;
             let is_idle = matches!(after.state, Some(JobState::Stopped | JobState::Killed));

@@ -609,7 +609,7 @@ fn restart_applies_new_secrets_like_a_deploy_without_the_job_file() {
     assert!(succeed(&world, &apply, "").contains("version 2"));
     await_starts(&world, &["one", "two"]);
     set(&world, "bad");
-    fail(&world, &apply, "");
+    assert!(fail(&world, &apply, "").contains("still the latest"));
     await_starts(&world, &["one", "two", "bad", "two"]);
     succeed(&world, &format!("revert {web}"), "");
     await_starts(&world, &["one", "two", "bad", "two", "one"]);
