@@ -44,6 +44,7 @@ impl Api {
             FindingKind::Isolation.with(self.isolation_note(&tables, &task)),
             FindingKind::Domain.with(crate::health::domains::plan_warning(&tables, &task, count)),
             FindingKind::Database.with(files.warning),
+            FindingKind::ClosedPorts.with(files.closed_ports),
             FindingKind::TakenOver.with(files.taken_over),
         ];
         Ok(respond::found(PopulateJobResult {

@@ -181,7 +181,7 @@ impl Api {
         if tasks.is_empty() {
             return PlannedFiles {
                 warning: ephemeral::uncopied_files_warning(tables, next),
-                taken_over: None,
+                ..PlannedFiles::default()
             };
         }
         tasks.retain(|it| it.instance >= first);
@@ -215,6 +215,8 @@ impl Api {
             ));
         }
         PlannedFiles {
+            closed_ports: closed_ports_warning(&results, next)
+                .filter(|_| self.scheduler.view().closes_task_ports),
             warning: (!texts.is_empty()).then(|| texts.join(" Also, ")),
             taken_over: sources.first().map(|task| {
                 let others = if sources.len() > 1 { " and others" } else { "" };
@@ -234,6 +236,29 @@ pub(super) struct PlannedFiles {
     pub(super) warning: Option<String>,
     /// Lists the files that are copied into new data directories.
     pub(super) taken_over: Option<String>,
+    /// Names the open ports of those tasks that the next ones will have closed.
+    pub(super) closed_ports: Option<String>,
+}
+
+fn closed_ports_warning(results: &[Inspected<'_>], next: &TaskConfig) -> Option<String> {
+    let is_closed = |port: &&u16| {
+        next.runtime.closes_other_ports && next.runtime.targets().all(|it| it != **port)
+    };
+    let mut ports = BTreeSet::new();
+    for (task, found) in results {
+        // A named port gets a new number with every task, so no client relies on it.
+        let fixed = found
+            .undeclared_ports
+            .iter()
+            .filter(|it| task.ports.values().all(|named| named != *it));
+        ports.extend(fixed.filter(is_closed));
+    }
+    let first: u16 = *ports.first()?;
+    Some(format!(
+        "this closes port {} to machines outside the cluster, because the job does not expose it. To keep it open, add \
+         Expose('NAME', {first}, target={first}, public=True)",
+        Vec::from_iter(ports.iter().map(u16::to_string)).join(", ")
+    ))
 }
 
 /// Returns a job's running service tasks. Other tasks end by themselves, and are not expected to keep their files.
@@ -325,7 +350,8 @@ fn ports_note(results: &[Inspected<'_>]) -> Option<Problem> {
         None => format!("Expose('NAME', {0}, target={0})", ports[0]),
     };
     let remedy = format!(
-        "Make it listen on 127.0.0.1, or add {expose}, which admits only the cluster's hosts unless it has public=True."
+        "Make it listen on 127.0.0.1, or add {expose}, which admits only the job's role, unless it has http=True for \
+         all users of the hosts, or public=True."
     );
     let summary = "has a port that is open to other machines";
     Some(note(PORTS_NOTE, task.job(), summary, detail, remedy))

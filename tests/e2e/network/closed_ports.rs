@@ -236,6 +236,10 @@ fn isolated_task_has_its_other_ports_closed() {
     }
     assert!(agent_log(&world).contains("Expose('NAME', 9229, target=9229, public=True)"));
 
+    let fields = format!("{}, isolate=True", public(8003));
+    let output = deploy(&world, &[("shared", "$PORT 9232", &fields)]);
+    assert!(output.contains("this closes port 9232"), "{output}");
+
     // A restart of the agent leaves no gap, even after a flush.
     world.kill_agent();
     shell("nft flush ruleset");

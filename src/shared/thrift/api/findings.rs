@@ -16,6 +16,8 @@ thrift_enum! {
         Database "DATABASE" = 3,
         // Lists the files of the running tasks that are copied into the job's new data directory.
         TakenOver "TAKEN_OVER" = 5,
+        // Ports of the running tasks are open, and will be closed.
+        ClosedPorts "CLOSED_PORTS" = 6,
     }
 
     /// How a plan shows a finding. A client treats an unknown value as a warning.
@@ -44,7 +46,7 @@ impl FindingKind {
     pub fn with(self, text: Option<String>) -> Option<Finding> {
         let severity = match self {
             Self::Build | Self::Isolation | Self::TakenOver => FindingSeverity::Note,
-            Self::Domain | Self::Database => FindingSeverity::Warning,
+            Self::Domain | Self::Database | Self::ClosedPorts => FindingSeverity::Warning,
         };
         Some(Finding {
             kind: Some(self),
