@@ -8,6 +8,7 @@ use crate::host::ExposedTasks;
 use crate::os;
 use crate::session::Routing;
 use crate::timeouts;
+use aurora_base::terminal::escape_line;
 use aurora_forwarder::control::{
     self, BACKENDS_PER_MESSAGE, HOSTS_PER_MESSAGE, Host, LISTENERS_PER_MESSAGE, Message, Route,
     Stop,
@@ -230,7 +231,7 @@ impl Process {
     ) -> Poll<io::Result<()>> {
         loop {
             match control::receive(&self.socket, &mut Vec::<OwnedFd>::new()) {
-                Ok(Message::Warning(text)) => log::warn!("forwarder: {}", text.escape_debug()),
+                Ok(Message::Warning(text)) => log::warn!("forwarder: {}", escape_line(&text)),
                 Ok(Message::NoSource(backend)) => provide_source(backend.0.ip()),
                 // Ignore the counts of an old forwarder that is draining: they would overwrite the active one's.
                 Ok(Message::Traffic(count)) if self.has_listeners() => routing.set_traffic(*count),

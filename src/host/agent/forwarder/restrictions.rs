@@ -39,6 +39,13 @@ impl RestrictedPort {
     fn rejection(&self, user: Option<&str>) -> String {
         let (port, job) = (self.port, &self.clients.job);
         match (self.exposed, user) {
+            // Other hosts reach an assigned port only if it is announced.
+            (Some(exposed), Some(user)) if self.place != Place::LocalTask && exposed != port => {
+                format!(
+                    "{}; then connect to localhost:{exposed}",
+                    self.clients.rejection(port, user)
+                )
+            }
             (Some(_), Some(user)) => self.clients.rejection(port, user),
             (Some(exposed), None) => format!(
                 "rejected a connection from a private network to port {port} of {job}; connect to \
