@@ -6,7 +6,7 @@ use super::foreign_sockets::Owner;
 use super::local::Tasks;
 use crate::timeouts;
 use aurora_base::clock::{self, Instant};
-use aurora_executor::os::listening_sockets;
+use aurora_executor::os::{ListeningSocket, listening_sockets};
 use aurora_model::TaskId;
 use aurora_net::rt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,11 +72,13 @@ impl OtherPorts {
     }
 
     async fn scan(&mut self) -> BTreeMap<u16, TaskId> {
+        // Most polls find nothing, and need no other thread.
+        let found = self.watched.candidates();
         let (watched, previous) = (Arc::clone(&self.watched), self.sockets.clone());
-        self.sockets = if watched.owners.is_empty() {
+        self.sockets = if found.is_empty() {
             BTreeMap::new()
         } else {
-            rt::unblock(move || watched.classify(&previous, clock::now())).await
+            rt::unblock(move || watched.classify(found, &previous, clock::now())).await
         };
         let own = |((port, _), holder): (&(u16, u64), &Holder)| match holder {
             Holder::Task(task) => Some((*port, task.clone())),
@@ -87,17 +89,29 @@ impl OtherPorts {
 }
 
 impl Watched {
+    /// Returns the listeners that may be other ports of these tasks.
+    fn candidates(&self) -> Vec<ListeningSocket> {
+        if self.owners.is_empty() {
+            return Vec::new();
+        }
+        let is_candidate = |socket: &ListeningSocket| {
+            !socket.address.ip().is_loopback()
+                && !self.known.contains(&socket.address.port())
+                && self.owners.values().any(|it| it.uids.contains(&socket.uid))
+        };
+        listening_sockets().filter(is_candidate).collect()
+    }
+
+    /// Blocks.
     fn classify(
         &self,
+        found: Vec<ListeningSocket>,
         previous: &BTreeMap<(u16, u64), Holder>,
         now: Instant,
     ) -> BTreeMap<(u16, u64), Holder> {
         let mut sockets = BTreeMap::new();
-        for socket in listening_sockets() {
+        for socket in found {
             let key = (socket.address.port(), socket.inode);
-            if socket.address.ip().is_loopback() || self.known.contains(&key.0) {
-                continue;
-            }
             // The user's logins and other tasks have the same UID, so only a search of the processes decides.
             let search = |seen| {
                 let all = self.owners.iter();
