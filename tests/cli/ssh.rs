@@ -36,7 +36,13 @@ impl SshHost {
     /// Starts the host. Returns `None` if sshd is not installed.
     fn start() -> Option<Self> {
         let fixture = Fixture::new();
-        let sshd = Sshd::start(fixture.dir.0.path(), "Subsystem sftp internal-sftp")?;
+        let dir = fixture.dir.0.path();
+        // The startup files in the user's real home may print anything.
+        let config = format!(
+            "Subsystem sftp internal-sftp\nSetEnv HOME={}",
+            dir.display()
+        );
+        let sshd = Sshd::start(dir, &config)?;
         // The client must work despite these settings.
         let user_config = fs::read_to_string(&sshd.client_config).unwrap()
             + "SessionType none\nStdinNull yes\nForkAfterAuthentication yes\nRemoteCommand false\n";
