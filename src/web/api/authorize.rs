@@ -102,7 +102,9 @@ impl Api {
                     let need = Requirement::Job { method, job: &job };
                     self.access.allow(caller, need).await?;
                 }
-            } else if args.inspect_from.is_some() {
+            } else if args.inspect_from.is_some()
+                && !self.scheduler.tables().active_instances(&job).is_empty()
+            {
                 // The findings name the files of the running tasks.
                 self.access.allow(caller, Requirement::Output(&job)).await?;
             }
