@@ -656,6 +656,11 @@ impl ExposedPort {
         !self.is_public && !self.speaks_http()
     }
 
+    /// Whether the task listens on a fixed port that clients are not told, so that they need the forwarder.
+    pub fn has_hidden_target(&self) -> bool {
+        self.target.is_some_and(|it| it != self.port)
+    }
+
     /// Whether a download or an upload may delay the stop of its task. A job that sets `drain_secs` has chosen a limit.
     pub fn may_finish_transfers(&self) -> bool {
         self.speaks_http() && self.drain_secs == Self::DEFAULT_DRAIN_SECS

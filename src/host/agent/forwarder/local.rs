@@ -116,10 +116,7 @@ pub(super) fn unlisted_ports(tasks: &Tasks) -> BTreeSet<u16> {
     let mut ports = BTreeSet::new();
     for task in tasks {
         for (exposed, port) in task.ports.iter().filter(|it| it.0.is_restricted()) {
-            if !exposed
-                .target
-                .map_or(task.is_announced, |it| it == exposed.port)
-            {
+            if exposed.has_hidden_target() || exposed.target.is_none() && !task.is_announced {
                 ports.insert(*port);
             }
         }

@@ -85,8 +85,8 @@ struct State {
 
 /// Returns the ports on which a task is meant to be reached: those behind an `Expose`, and those that it announces. A
 /// job that exposes nothing publishes its named ports itself, as with Apache Aurora.
-pub(super) fn known_ports(order: &Order) -> BTreeSet<u16> {
-    let (expose, announce) = (&order.runtime.expose, JobData::parse(&order.data).announce);
+pub(super) fn known_ports(order: &Order, data: &JobData) -> BTreeSet<u16> {
+    let (expose, announce) = (&order.runtime.expose, &data.announce);
     let is_known = |name: &String| {
         announce.is_some() || expose.is_empty() || expose.iter().any(|it| it.name == *name)
     };
@@ -110,12 +110,13 @@ impl ExposedTasks {
                 order.ports.iter().find(|port| port.0 == it.name)?.1,
             ))
         };
+        let data = JobData::parse(&order.data);
         let mut new = ExposedTask {
             ports: order.runtime.expose.iter().filter_map(number).collect(),
             targets: order.runtime.job_targets(),
-            known_ports: known_ports(order),
+            known_ports: known_ports(order, &data),
             closes_other_ports: order.runtime.closes_other_ports,
-            is_announced: JobData::parse(&order.data).announce.is_some(),
+            is_announced: data.announce.is_some(),
             job: super::ports::job_of(order),
             role: order.role.clone(),
             uid: order.identity.uid,

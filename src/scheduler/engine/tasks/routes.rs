@@ -191,7 +191,7 @@ impl Engine {
     }
 }
 
-/// Omits a target that is not the exposed port: no host reaches it, and another program may listen there.
+/// Omits a hidden target: no host reaches it, and another program may listen there.
 fn add_task_ports(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
     let mut lost = LostTasks::new(tables);
     for task in tables.exposed_tasks() {
@@ -201,7 +201,7 @@ fn add_task_ports(by_port: &mut BTreeMap<u16, Route>, tables: &Tables) {
             continue;
         }
         for exposed in runtime.expose.iter().filter(|it| it.is_restricted()) {
-            if exposed.target.is_none_or(|it| it == exposed.port)
+            if !exposed.has_hidden_target()
                 && let Some(route) = by_port.get_mut(&exposed.port)
                 && let (Some(agent), Some(port)) = (&task.agent, task.ports.get(&exposed.name))
             {

@@ -3,6 +3,7 @@
 
 use crate::host::exposed::{ExposedTasks, known_ports};
 use aurora_executor::os::{listening_sockets, proc};
+use aurora_model::job_data::JobData;
 use aurora_protocol::order::Order;
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ pub(super) fn find_undeclared_ports(pids: &[i32], order: &Order, tasks: &Exposed
     if inodes.is_empty() {
         return Vec::new();
     }
-    let known = known_ports(order);
+    let known = known_ports(order, &JobData::parse(&order.data));
     let mut ports = BTreeSet::new();
     for socket in listening_sockets().filter(|it| inodes.contains(&it.inode)) {
         let port = socket.address.port();
