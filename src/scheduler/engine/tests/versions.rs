@@ -286,6 +286,35 @@ fn cron_job_is_suspended_reverted_and_resumed() {
 }
 
 #[test]
+fn revert_keeps_the_other_ports_closed() {
+    let mut world = World::new(1);
+    for (text, is_closed) in [("0 2 * * *", false), ("0 3 * * *", true)] {
+        let config = cron_config("j", |it| {
+            it.runtime.isolation = Some(Default::default());
+            it.runtime.closes_other_ports = is_closed;
+        });
+        world.submit(&schedule(
+            config,
+            text,
+            CronCollisionPolicy::KillExisting,
+            1,
+        ));
+    }
+    control(&mut world, JobAction::Revert(None));
+    assert_eq!(numbers(&world), [1, 2, 3]);
+    let tables = world.tables();
+    assert!(
+        tables
+            .cron_job(&key("j"))
+            .unwrap()
+            .job
+            .task
+            .runtime
+            .closes_other_ports
+    );
+}
+
+#[test]
 fn batch_outcome_survives_pruning() {
     for (first, outcome) in [
         (TaskState::Finished, Outcome::Succeeded),

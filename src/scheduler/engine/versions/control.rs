@@ -81,7 +81,12 @@ fn reverted_config(
     current: &JobVersion,
     target: &JobVersion,
 ) -> Result<Arc<TaskConfig>, Reply> {
-    let own = &target.job.task;
+    let mut own = Arc::clone(&target.job.task);
+    // A version from before feature level 10 must not open the ports that the job has closed since.
+    if current.job.task.runtime.closes_other_ports && own.runtime.is_isolated() {
+        Arc::make_mut(&mut own).runtime.closes_other_ports = true;
+    }
+    let own = &own;
     if !differs_only_in_secrets(current, target) {
         return secrets::with_versions_of(step, own, &[own, &current.job.task]);
     }
