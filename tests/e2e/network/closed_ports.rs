@@ -6,7 +6,9 @@ use nix::unistd::User;
 use rustix::process::Uid;
 use std::fs;
 use std::io::Write;
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::Command;
+use std::time::Duration;
 
 /// Listens on the ports in its arguments. Sends each client the first of them.
 const SERVER: &str = r"
@@ -38,15 +40,21 @@ fn deploy(world: &World, services: &[(&str, &str, &str)]) -> String {
     text(&output)
 }
 
+fn as_user<T: Send>(user: &str, action: impl FnOnce() -> T + Send) -> T {
+    let uid = Uid::from_raw(User::from_name(user).unwrap().unwrap().uid.as_raw());
+    let switched = || {
+        rustix::thread::set_thread_res_uid(uid, uid, uid).unwrap();
+        action()
+    };
+    std::thread::scope(|scope| scope.spawn(switched).join().unwrap())
+}
+
 /// Returns the number that the server at an address sends to a user.
 fn ask(user: &str, host: &str, port: u16) -> Option<u16> {
-    let uid = Uid::from_raw(User::from_name(user).unwrap().unwrap().uid.as_raw());
-    let as_user = || {
-        rustix::thread::set_thread_res_uid(uid, uid, uid).unwrap();
+    as_user(user, || {
         let answer = std::io::read_to_string(TcpStream::connect((host, port)).ok()?);
         answer.ok()?.parse().ok()
-    };
-    std::thread::scope(|scope| scope.spawn(as_user).join().unwrap())
+    })
 }
 
 fn agent_log(world: &World) -> String {
@@ -166,6 +174,10 @@ fn serve(address: &str) {
     });
 }
 
+fn serve_as(user: &str, address: &str) {
+    as_user(user, || serve(address));
+}
+
 #[test]
 fn job_cannot_keep_users_from_a_program_of_the_host() {
     let Some((world, _other)) = closing_cluster("restricted-foreign") else {
@@ -263,31 +275,86 @@ fn isolated_task_has_its_other_ports_closed() {
     assert_eq!(accepts(&other, 9230), [true; 2]);
 }
 
+/// Deploys a service that listens on the ports 9233 and, with MPTCP, 9235. It does so only after the agent was killed.
+fn listen_without_agent(world: &mut World, role: &str) {
+    let code = "import socket, time
+socket.create_server(('127.0.0.1', 9234)).accept()
+plain = socket.create_server(('::', 9233), family=socket.AF_INET6, dualstack_ipv6=True, backlog=1)
+try: multipath = socket.socket(proto=262)
+except OSError: multipath = socket.socket()
+multipath.bind(('', 9235)); multipath.listen()
+time.sleep(600)";
+    let file = world.path("late.aurora");
+    let job = format!(
+        "jobs = [Service(role='{role}', name='late', command='exec python3 -c \"$CODE\"', env={{'CODE': {code:?}}}, \
+        update_config=UpdateConfig(watch_secs=1))]"
+    );
+    fs::write(&file, job).unwrap();
+    succeed(world, &["deploy", "--yes", file.to_str().unwrap()]);
+    world.kill_agent();
+    wait("the task", || TcpStream::connect("127.0.0.1:9234").is_ok());
+    wait("the listeners", || {
+        TcpStream::connect("127.0.0.1:9235").is_ok()
+    });
+}
+
 #[test]
-fn client_that_was_faster_than_the_agent_loses_its_connection() {
+fn other_port_is_closed_before_the_agent_finds_it() {
     let Some((mut world, other)) = closing_cluster("early-client") else {
         return;
     };
-    let listen = "import socket, time; s = socket.create_server(('', 9233)); c = s.accept(); time.sleep(600)";
-    let trigger =
-        format!("import socket; socket.create_server(('127.0.0.1', 9234)).accept(); {listen}");
-    let file = world.path("late.aurora");
-    let job = format!(
-        "jobs = [Service(role='{}', name='late', command='exec python3 -c \"$CODE\"', env={{'CODE': {trigger:?}}}, \
-        update_config=UpdateConfig(watch_secs=1))]",
-        role()
-    );
-    fs::write(&file, job).unwrap();
-    succeed(&world, &["deploy", "--yes", file.to_str().unwrap()]);
-    world.kill_agent();
-    wait("the task", || TcpStream::connect("127.0.0.1:9234").is_ok());
-    let mut client = None;
-    wait("the listener", || {
-        client = other.run(|| TcpStream::connect((HOST_V4, 9233)).ok());
-        client.is_some()
-    });
+    serve_as(&role(), "0.0.0.0:9240");
+    listen_without_agent(&mut world, &role());
+    serve("0.0.0.0:9241");
+    let answers = |host: &str, port| {
+        let address = SocketAddr::new(host.parse().unwrap(), port);
+        other.run(|| TcpStream::connect_timeout(&address, Duration::from_millis(300)).is_ok())
+    };
+    // More attempts than the listener's queue holds.
+    for (host, port) in [(HOST_V4, 9233), (HOST_V6, 9233), (HOST_V4, 9235)].repeat(4) {
+        assert!(!answers(host, port), "{host}, {port}");
+    }
+    // Programs outside the task: an earlier one of its user, and a later one of another.
+    assert_eq!([9240, 9241].map(|it| accepts(&other, it)[0]), [true; 2]);
+    shell("saved=$(nft list ruleset); nft flush ruleset; echo \"$saved\" | nft -f -");
+
     world.start_agent();
-    let mut client = client.unwrap();
+    serve_as(&role(), "0.0.0.0:9242");
+    assert_eq!(
+        [9233, 9240, 9242].map(|it| accepts(&other, it)[0]),
+        [false, true, true]
+    );
+}
+
+#[test]
+fn client_of_a_root_task_that_was_faster_than_the_agent_loses_its_connection() {
+    let Some((mut world, other)) = closing_cluster("early-root-client") else {
+        return;
+    };
+    listen_without_agent(&mut world, "root");
+    let mut client = other.run(|| TcpStream::connect((HOST_V4, 9233)).unwrap());
+    world.start_agent();
     client.set_nonblocking(true).unwrap();
     wait("the reset", || client.write_all(b"x").is_err());
+}
+
+#[test]
+fn saved_table_of_a_removed_job_is_deleted_at_the_start() {
+    let Some((mut world, _other)) = closing_cluster("saved-table") else {
+        return;
+    };
+    deploy(&world, &[("worker", "9230", "")]);
+    let saved = world.path("saved.nft");
+    shell(&format!("nft list ruleset > '{}'", saved.display()));
+    succeed(&world, &["stop", "worker"]);
+    let has_table = || {
+        let tables = Command::new("nft").args(["list", "tables"]).output();
+        text(&tables.unwrap()).contains("aurora_")
+    };
+    wait("the deletion", || !has_table());
+    world.kill_agent();
+    shell(&format!("nft -f '{}'", saved.display()));
+    assert!(has_table());
+    world.start_agent();
+    wait("the second deletion", || !has_table());
 }

@@ -92,11 +92,13 @@ impl Supervisor {
         let mut owners = local::target_owners(tasks, &rules.closed);
         // A table that closes ports is always stored, so without one no connection is reset.
         let no_tasks = Tasks::new();
-        for (port, task) in self
+        let listeners = self
             .other_ports
             .update(table.map_or(&no_tasks, |_| tasks))
-            .await
-        {
+            .await;
+        rules.listener_uids = listeners.uids.clone();
+        rules.intended = listeners.intended.clone();
+        for (port, task) in &listeners.of_tasks {
             rules.closed.insert(*port, rules.hosts.clone());
             rules.found.insert(*port);
             owners.extend(tasks.get(task).map(|it| (*port, it.into())));

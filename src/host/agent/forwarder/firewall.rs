@@ -49,7 +49,8 @@ impl Firewall {
         let marker = directory.join(MARKER_FILE);
         Self {
             table: format!("aurora_{id}"),
-            installed: (!marker.exists()).then(String::new),
+            // Even without the marker, a boot may have loaded the table from a saved ruleset.
+            installed: (!directory.exists()).then(String::new),
             marker,
             changes: None,
             is_suspect: false,

@@ -5,6 +5,7 @@
 
 use super::foreign_sockets::Endpoint;
 use super::listeners::LOOPBACK;
+use crate::timeouts;
 use aurora_forwarder::nft;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Formatter};
@@ -22,6 +23,7 @@ pub(super) const REJECTED_SET: &str = "rejected";
 
 /// Only new TCP connections are checked, so replies pass without connection tracking.
 const IS_NEW: &str = "tcp flags & (syn | ack) == syn";
+const IS_ANSWER: &str = "tcp flags & (syn | ack) == syn | ack";
 const REJECT: &str = "reject with tcp reset";
 
 /// The closed ports, each with the addresses that may still connect.
@@ -33,6 +35,9 @@ pub(super) struct Rules {
     pub(super) closed: ClosedPorts,
     /// The closed ports that were found only after their task had begun to listen. Open connections are reset too.
     pub(super) found: BTreeSet<u16>,
+    /// The users whose listeners answer machines outside the cluster only on the `intended` ports.
+    pub(super) listener_uids: BTreeSet<u32>,
+    pub(super) intended: BTreeSet<u16>,
     /// The sockets that other programs have on the closed ports.
     pub(super) foreign: BTreeSet<Endpoint>,
     pub(super) restrictions: Vec<Restriction>,
@@ -97,6 +102,9 @@ impl fmt::Display for Rules {
             self.write_input(f)?;
             self.write_sent(f)?;
         }
+        if !self.listener_uids.is_empty() {
+            self.write_listeners(f)?;
+        }
         if !self.restrictions.is_empty() {
             self.write_clients(f)?;
             self.write_forward(f)?;
@@ -124,7 +132,7 @@ impl Rules {
                 "{name} saddr . udp sport . udp dport @sent_{name} accept"
             )?;
             for (ips, ports) in &by_peers {
-                if let Some(sources) = sources(name, ips) {
+                if let Some(sources) = addresses(name, "saddr", ips) {
                     writeln!(f, "{sources} th dport {{ {} }} accept", nft::list(ports))?;
                 }
             }
@@ -148,6 +156,26 @@ impl Rules {
             writeln!(f, "udp sport {{ {ports} }} update @sent_{name} {{ {key} }}")?;
         }
         writeln!(f, "}}")
+    }
+
+    /// Only the answer to a new connection has the listener's user. The reset goes to the listener, which then forgets
+    /// the connection: with a full queue, it would answer with SYN cookies, which have no user.
+    fn write_listeners(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "chain listeners {{\ntype filter hook output priority -10\noif lo accept"
+        )?;
+        for hosts in FAMILIES
+            .iter()
+            .filter_map(|it| addresses(it, "daddr", &self.hosts))
+        {
+            writeln!(f, "{hosts} accept")?;
+        }
+        if !self.intended.is_empty() {
+            writeln!(f, "tcp sport {{ {} }} accept", nft::list(&self.intended))?;
+        }
+        let uids = nft::list(&self.listener_uids);
+        writeln!(f, "{IS_ANSWER} meta skuid {{ {uids} }} {REJECT}\n}}")
     }
 
     fn write_clients(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -178,7 +206,10 @@ impl Rules {
             return Ok(());
         }
         writeln!(f, "chain forward {{\ntype filter hook forward priority -10")?;
-        for sources in FAMILIES.iter().filter_map(|it| sources(it, &self.hosts)) {
+        for sources in FAMILIES
+            .iter()
+            .filter_map(|it| addresses(it, "saddr", &self.hosts))
+        {
             writeln!(f, "{sources} accept")?;
         }
         for matches in matches {
@@ -194,8 +225,8 @@ fn family(ip: IpAddr) -> &'static str {
     FAMILIES[usize::from(ip.is_ipv6())]
 }
 
-/// Returns the expression for packets from those of the `ips` that have this family, unless there are none.
-fn sources(name: &str, ips: &BTreeSet<IpAddr>) -> Option<String> {
+/// Returns the expression that compares a `field` with those of the `ips` that have this family, unless there are none.
+fn addresses(name: &str, field: &str, ips: &BTreeSet<IpAddr>) -> Option<String> {
     let ips = nft::list(ips.iter().filter(|it| family(**it) == name));
-    (!ips.is_empty()).then(|| format!("{name} saddr {{ {ips} }}"))
+    (!ips.is_empty()).then(|| format!("{name} {field} {{ {ips} }}"))
 }

@@ -72,7 +72,7 @@ async fn provide(task: &LocalTask, secrets: &Secrets, watcher: Watcher) -> io::R
     }
     task.shared.exposed.add(&task.id, &order, &task.directory);
     let has_ports = !order.ports.is_empty() || !order.runtime.job_targets().is_empty();
-    if has_ports || super::exposed::has_other_uids(&order) {
+    if has_ports || order.runtime.closes_other_ports || super::exposed::has_other_uids(&order) {
         task.shared.exposed.wait_until_applied().await;
     }
     // Last, so that a task that fails earlier does not pin its instance.
