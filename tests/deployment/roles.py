@@ -55,6 +55,7 @@ def ports_admit_only_their_role(cluster):
         "from a private network to port 6380 of dba/prod/fixed; connect to localhost:6380",
     ):
         wait_for(line, lambda it=line: it in one.run("journalctl -u aurora-agent; cat /var/log/aurora/*.log || :"), 30)
+    wait_for("the note", lambda: "dba/prod/fixed has lately rejected" in one.attempt("aurora doctor", "dba").stdout)
 
 
 def the_same_holds_after_a_reboot_and_a_restart_of_the_agent(cluster):

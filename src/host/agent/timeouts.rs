@@ -243,9 +243,13 @@ pub(crate) const FIREWALL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Other programs change many rules in a row.
 pub(crate) const FIREWALL_SETTLE_TIME: Duration = Duration::from_millis(50);
 pub(crate) const FOREIGN_SOCKET_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a port that an isolated task's job does not name can be open.
+/// Short enough that another program of an isolated task's user answers a client's second attempt, after one second.
 pub(crate) const OTHER_PORT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) const REJECTION_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the firewall remembers a rejected connection, and how often a client that keeps trying is logged.
+pub(crate) const REJECTION_LOG_INTERVAL: Duration = Duration::from_mins(1);
+/// How long a rejected client is reported after its last attempt.
+pub(crate) const REJECTION_RETENTION: Duration = Duration::from_mins(10);
 /// A task may bind its port before the agent knows its processes, so a new socket is not foreign at once.
 pub(crate) const FOREIGN_SOCKET_GRACE: Duration = Duration::from_millis(500);
 /// A socket that has been foreign for this long is not checked again.

@@ -63,6 +63,8 @@ pub enum Message {
     Placeholders,
     /// The host has no address from which to connect to this backend for a remote client.
     NoSource(Address),
+    /// A private network of this role was kept from a restricted port. A [`Message::Warning`] has the line for the log.
+    Rejected((u16, String)),
     /// The request counts of a port since the previous `Requests` message.
     Requests(Box<PortTraffic>),
     /// A route. Further messages for the same port append backends.
@@ -196,7 +198,7 @@ tagged_enum!(Message {
     0 Commit, 1 Listeners, 2 Route(route), 3 Warning(text), 4 Exit, 5 DetectsRemoteClients, 6 NoSource(backend),
     7 Keys(keys), 8 LinkPort(port), 9 Network(task), 10 Sockets { 0 is_ipv6 }, 11 Target(target), 12 Traffic(count),
     13 Guard, 14 Hosts(hosts), 15 Placeholders, 16 Requests(count), 17 Stop(stop), 18 Transfers(state),
-    19 Role(role),
+    19 Role(role), 20 Rejected(client),
 });
 tagged_struct! {
     Route { 0 port, 1 is_http, 2 backends, 3 is_watched, 4 clients }

@@ -128,6 +128,8 @@ pub struct Forwarder {
     next_sweep: Instant,
     dialer: Dialer,
     warnings: Vec<String>,
+    /// See [`Message::Rejected`].
+    rejected: Vec<(u16, String)>,
     buffer: Vec<u8>,
     now: Instant,
 }
@@ -173,6 +175,7 @@ impl Forwarder {
             next_sweep: Instant::ZERO,
             dialer,
             warnings: Vec::new(),
+            rejected: Vec::new(),
             buffer: vec![0; BUFFER_BYTES],
             now: clock::now(),
         };
@@ -405,7 +408,11 @@ impl Forwarder {
                     let pool = self.pools.get_mut(&port).ok_or(None);
                     match pool.and_then(|it| it.admit(port, role, now)) {
                         Ok(()) => self.add(port, client, peer, Origin::ELSEWHERE),
-                        Err(warning) => self.warnings.extend(warning),
+                        Err(Some(warning)) => {
+                            self.warnings.push(warning);
+                            self.rejected.push((port, role.clone()));
+                        }
+                        Err(None) => {}
                     }
                 }
                 Ok((mut client, peer, local)) => {
@@ -527,6 +534,7 @@ impl Forwarder {
             .warnings
             .drain(..)
             .map(Message::Warning)
+            .chain(self.rejected.drain(..).map(Message::Rejected))
             .chain(unserved)
         {
             if let Some(agent) = &self.agent {
@@ -656,6 +664,7 @@ impl Forwarder {
                     Message::DetectsRemoteClients
                     | Message::Sockets { .. }
                     | Message::NoSource(_)
+                    | Message::Rejected(_)
                     | Message::Requests(_)
                     | Message::Traffic(_)
                     | Message::Transfers(_)

@@ -133,7 +133,7 @@ pub enum ProblemKind {
     RequestsRejected,
     /// All instances of a service run on one host, although others have room.
     NotSpread,
-    /// A host cannot listen on an exposed port.
+    /// A host cannot listen on an exposed port. As a note: it has rejected a user there.
     PortBlocked,
     /// Other machines can reach the task port behind an exposed port.
     PortOpen,

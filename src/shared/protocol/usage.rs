@@ -22,6 +22,9 @@ pub const TASKS_PER_REPORT: usize = 10_000;
 /// Maximum number of file systems in one report.
 pub const DISKS_PER_REPORT: usize = 16;
 
+/// Maximum number of rejected clients in one report.
+pub const REJECTED_CLIENTS_PER_REPORT: usize = 1_024;
+
 /// A disk with this much free space is not low on space, however large it is.
 pub const DISK_LOW_BYTES: u64 = 5 << 30;
 
@@ -54,6 +57,17 @@ pub struct UsageReport {
     pub checked_roles: Option<BTreeMap<String, Option<String>>>,
     /// The HTTP requests that the host has forwarded since its previous report.
     pub requests: Vec<PortTraffic>,
+    /// The users that the host has lately kept from restricted ports.
+    pub rejected_clients: Vec<RejectedClient>,
+}
+
+/// A user whose connections to a restricted port were rejected.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RejectedClient {
+    /// The exposed port.
+    pub port: u16,
+    /// `None` for a task in a private network that has connected to a host's address.
+    pub user: Option<String>,
 }
 
 /// For some jobs, the version whose HTTP requests have been failing since its deploy, if any.
@@ -238,8 +252,9 @@ impl ProcessFailure {
 tagged_struct! {
     UsageReport {
         0 at, 1 disks, 2 certificate_expiry, 3 tasks, 4 available_memory_bytes, 5 certificate_faults, 6 checked_roles,
-        7 requests,
+        7 requests, 8 rejected_clients,
     }
+    RejectedClient { 0 port, 1 user }
     CertificateFault { 0 expiry, 1 reason }
     DiskSpace { 0 path, 1 free_bytes, 2 total_bytes, 3 free_inodes, 4 total_inodes, 5 largest_task }
     TaskFiles { 0 task, 1 bytes, 2 count }

@@ -150,6 +150,11 @@ impl Api {
         let problems = if let Ok(tables) = self.scheduler.read().await {
             let view = self.scheduler.view();
             notes = health::ports::open_ports(&tables, &view);
+            notes.extend(health::ports::rejection_notes(
+                &tables,
+                &view,
+                self.scheduler.usage(),
+            ));
             drained = public_ports::notes(&tables, &view);
             notes.extend(health::data_backups::notes(&tables));
             notes.extend(health::requests::client_error_notes(

@@ -61,6 +61,19 @@ fn agent_log(world: &World) -> String {
     fs::read_to_string(world.path("agent.log")).unwrap()
 }
 
+/// Waits until the agent's log and `doctor` say that the user `bin` was kept from these ports of these jobs.
+fn await_rejections(world: &World, ports: [(u16, &str); 3]) {
+    for (port, job) in ports {
+        let line = format!("connection of bin to port {port} of {}/prod/{job}", role());
+        wait(&line, || agent_log(world).contains(&line));
+    }
+    assert!(agent_log(world).contains("add 'bin' to the users of that Expose"));
+    wait("the note", || {
+        let doctor = text(&world.client(&["doctor"]));
+        doctor.contains("rejected bin on ") && doctor.contains("add the user to its users")
+    });
+}
+
 #[test]
 fn port_without_http_admits_only_its_role_and_its_users() {
     let Some((mut world, _other)) = closing_cluster("restricted-ports") else {
@@ -112,11 +125,7 @@ fn port_without_http_admits_only_its_role_and_its_users() {
         }
     };
     check();
-    for (port, job) in [(6379, "store"), (own, "store"), (5432, "fixed")] {
-        let line = format!("connection of bin to port {port} of {}/prod/{job}", role());
-        wait(&line, || agent_log(&world).contains(&line));
-    }
-    assert!(agent_log(&world).contains("add 'bin' to the users of that Expose"));
+    await_rejections(&world, [(6379, "store"), (own, "store"), (5432, "fixed")]);
 
     world.kill_agent();
     // An administrator can still save and load the host's rules. Older versions of nft reject a range of one number.

@@ -40,10 +40,6 @@ impl Supervisor {
         let is_on = self.table.as_ref().is_none_or(|it| it.closes_task_ports);
         let no_tasks = Tasks::new();
         let tasks = if is_on { tasks } else { &no_tasks };
-        // New rules replace the set with the rejected connections.
-        self.restrictions
-            .log_new_rejections(self.firewall.tables())
-            .await;
         let (rules, ports) = self.rules(tasks, forwarded).await;
         let result = self.firewall.apply(&rules).await;
         self.tasks.set_closes_ports(is_on && result.is_ok());

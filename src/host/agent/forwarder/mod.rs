@@ -163,6 +163,10 @@ impl Supervisor {
                 apply_at = Instant::ZERO;
             }
             if apply_at <= clock::now() || !self.tasks.is_applied() {
+                // New rules replace the set with the rejected connections.
+                self.restrictions
+                    .report_rejections(self.firewall.tables(), routing)
+                    .await;
                 let (tasks, version) = self.tasks.snapshot();
                 apply_at = self.apply(&tasks).await;
                 self.tasks.set_applied(Some(version));
@@ -177,7 +181,7 @@ impl Supervisor {
                     routing,
                     &self.tasks,
                 );
-                let accounts = self.restrictions.change(self.firewall.tables());
+                let accounts = self.restrictions.change(self.firewall.tables(), routing);
                 resolved
                     .or(local)
                     .or(exit)

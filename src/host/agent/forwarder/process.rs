@@ -232,6 +232,9 @@ impl Process {
         loop {
             match control::receive(&self.socket, &mut Vec::<OwnedFd>::new()) {
                 Ok(Message::Warning(text)) => log::warn!("forwarder: {}", escape_line(&text)),
+                Ok(Message::Rejected((port, role))) => {
+                    routing.add_rejected_client(port, Some(role))
+                }
                 Ok(Message::NoSource(backend)) => provide_source(backend.0.ip()),
                 // Ignore the counts of an old forwarder that is draining: they would overwrite the active one's.
                 Ok(Message::Traffic(count)) if self.has_listeners() => routing.set_traffic(*count),

@@ -1,4 +1,4 @@
-//! Decides which UIDs of this host may connect to the restricted ports, and logs the rejected connections.
+//! Decides which UIDs of this host may connect to the restricted ports, and reports the rejected connections.
 
 use super::guard::Guard;
 use super::local::Tasks;
@@ -6,6 +6,7 @@ use super::resolver::Resolver;
 use super::routes;
 use super::rules::{Place, REJECTED_SET, Restriction};
 use crate::host::read_id_ranges;
+use crate::session::Routing;
 use crate::timeouts;
 use aurora_base::clock::{self, Instant};
 use aurora_executor::isolation::IdRange;
@@ -152,8 +153,8 @@ pub(super) struct Restrictions {
     ports: Vec<RestrictedPort>,
     users: Users,
     next_lookup: Instant,
-    /// The UIDs and ports in the firewall's set, which have been logged.
-    logged: BTreeSet<(u32, u16)>,
+    /// The UIDs and ports in the firewall's set, each with the time at which it is logged again.
+    logged: BTreeMap<(u32, u16), Instant>,
 }
 
 impl Restrictions {
@@ -163,7 +164,7 @@ impl Restrictions {
             ports: Vec::new(),
             users: Users::default(),
             next_lookup: Instant::ZERO,
-            logged: BTreeSet::new(),
+            logged: BTreeMap::new(),
         }
     }
 
@@ -193,14 +194,14 @@ impl Restrictions {
         self.ports.iter().map(rule).collect()
     }
 
-    /// Completes when a user has got an account on this host. Until then, logs what the firewall's `tables` reject.
-    pub(super) async fn change(&mut self, tables: Vec<String>) {
+    /// Completes when a user has got an account on this host. Until then, reports what the firewall's `tables` reject.
+    pub(super) async fn change(&mut self, tables: Vec<String>, routing: &Routing) {
         if self.ports.is_empty() || tables.is_empty() {
             return std::future::pending().await;
         }
         loop {
             rt::tick(timeouts::REJECTION_POLL_INTERVAL).await;
-            self.log_new_rejections(tables.clone()).await;
+            self.report_rejections(tables.clone(), routing).await;
             if clock::now() >= self.next_lookup {
                 self.next_lookup = clock::now() + timeouts::FIREWALL_RETRY_INTERVAL;
                 let names = self.ports.iter().flat_map(|it| it.clients.users.clone());
@@ -213,23 +214,36 @@ impl Restrictions {
         }
     }
 
-    /// Logs each user and port once a minute.
-    pub(super) async fn log_new_rejections(&mut self, tables: Vec<String>) {
+    /// Logs and reports each user and port once a minute.
+    pub(super) async fn report_rejections(&mut self, tables: Vec<String>, routing: &Routing) {
         if self.ports.is_empty() {
             return;
         }
-        let (logged, images) = (self.logged.clone(), self.users.images.clone());
-        let read = rt::unblock(move || {
-            let rejected = read_rejected(&tables);
-            let new = rejected.difference(&logged);
-            let new = Vec::from_iter(new.map(|(uid, port)| (name_of(*uid, &images), *port)));
-            (rejected, new)
-        });
-        let (rejected, new) = read.await;
-        self.logged = rejected;
+        let rejected = read_rejected(&tables);
+        // A busy client is back in the set before a poll can see that its entry has expired.
+        let now = clock::now();
+        self.logged
+            .retain(|key, next| rejected.contains(key) && now < *next);
+        let new = Vec::from_iter(
+            rejected
+                .into_iter()
+                .filter(|it| !self.logged.contains_key(it)),
+        );
+        if new.is_empty() {
+            return;
+        }
+        let next = now + timeouts::REJECTION_LOG_INTERVAL;
+        let logged = Vec::from_iter(new.iter().map(|it| (*it, next)));
+        let images = self.users.images.clone();
+        let with_name = move |(uid, port)| (name_of(uid, &images), port);
+        let new = rt::unblock(move || Vec::from_iter(new.into_iter().map(with_name))).await;
+        self.logged.extend(logged);
         for (user, port) in new {
             // Tasks on different hosts may have the same port.
             let ports = self.ports.iter().filter(|it| it.port == port);
+            for exposed in ports.clone().filter_map(|it| it.exposed) {
+                routing.add_rejected_client(exposed, user.clone());
+            }
             for message in BTreeSet::from_iter(ports.map(|it| it.rejection(user.as_deref()))) {
                 log::warn!("{message}");
             }

@@ -181,9 +181,10 @@ impl Rules {
     fn write_clients(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "set {REJECTED_SET} {{ type uid . inet_service; flags dynamic, timeout; timeout 60s; size 1024; }}\n\
+            "set {REJECTED_SET} {{ type uid . inet_service; flags dynamic, timeout; timeout {}s; size 1024; }}\n\
              chain clients {{\ntype filter hook output priority -10\n\
              meta l4proto != tcp accept\ntcp flags & (syn | ack) != syn accept\nmeta skuid {{ 0, {} }} accept",
+            timeouts::REJECTION_LOG_INTERVAL.as_secs(),
             aurora_forwarder::UID
         )?;
         let all = self.restrictions.iter();

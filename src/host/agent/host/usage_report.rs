@@ -65,6 +65,7 @@ fn report(shared: &Shared, cause: ReportCause) -> UsageReport {
         checked_roles: Some(shared.checked_roles.results()),
         // Filled in by the session.
         requests: Vec::new(),
+        rejected_clients: Vec::new(),
         at: clock::wall(),
     }
 }

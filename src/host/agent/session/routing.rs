@@ -1,12 +1,15 @@
 //! The state that the session shares with the forwarder's supervisor.
 
+use crate::timeouts;
 use crate::wakeup::Wakeup;
 use aurora_base::clock::{self, Instant};
 use aurora_base::sync::Mutex;
 use aurora_model::{PortTraffic, TaskId, TaskTraffic};
 use aurora_net::rt::{Notified, Notify};
 use aurora_protocol::routes::{BlockedPort, ContactReport, RouteTable};
-use aurora_protocol::usage::{REPORT_INTERVAL, TASKS_PER_REPORT};
+use aurora_protocol::usage::{
+    REJECTED_CLIENTS_PER_REPORT, REPORT_INTERVAL, RejectedClient, TASKS_PER_REPORT,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +24,9 @@ struct Shared {
     blocked_ports: Mutex<Vec<BlockedPort>>,
     counts: Mutex<Counts>,
     requests: Mutex<Requests>,
-    has_requests: Wakeup,
+    /// Each with the time until which it is reported.
+    rejected_clients: Mutex<BTreeMap<RejectedClient, Instant>>,
+    has_news: Wakeup,
     contacts: Mutex<ContactReport>,
     /// Whether the latest table has requested them.
     reports_contacts: AtomicBool,
@@ -123,23 +128,43 @@ impl Routing {
         } else {
             requests.counts.insert(key, count);
         }
-        self.0.has_requests.signal();
+        self.0.has_news.signal();
     }
 
     pub(super) fn take_requests(&self) -> Vec<PortTraffic> {
         let mut requests = self.0.requests.lock();
         requests.discard_if_old();
-        self.0.has_requests.clear();
+        self.0.has_news.clear();
         let counts = std::mem::take(&mut requests.counts).into_values();
         counts.take(TASKS_PER_REPORT).collect()
     }
 
-    /// Completes once there are request counts to report. Only one caller may wait.
-    pub(super) async fn wait_for_requests(&self) {
-        self.0.has_requests.wait().await;
+    /// Records that a user was kept from an exposed port.
+    pub(crate) fn add_rejected_client(&self, port: u16, user: Option<String>) {
+        let until = clock::now() + timeouts::REJECTION_RETENTION;
+        self.0
+            .rejected_clients
+            .lock()
+            .insert(RejectedClient { port, user }, until);
+        self.0.has_news.signal();
     }
 
-    /// Completes when any routing state other than the request counts changes.
+    pub(super) fn rejected_clients(&self) -> Vec<RejectedClient> {
+        let mut clients = self.0.rejected_clients.lock();
+        clients.retain(|_, until| clock::now() < *until);
+        clients
+            .keys()
+            .take(REJECTED_CLIENTS_PER_REPORT)
+            .cloned()
+            .collect()
+    }
+
+    /// Completes once there are request counts or rejections to report. Only one caller may wait.
+    pub(super) async fn wait_for_news(&self) {
+        self.0.has_news.wait().await;
+    }
+
+    /// Completes when any routing state other than those changes.
     pub(crate) fn change(&self) -> Notified {
         self.0.change.listen()
     }

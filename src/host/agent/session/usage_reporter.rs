@@ -37,6 +37,7 @@ impl UsageReporter {
         loop {
             if let Some(mut report) = runner.usage(cause).await {
                 report.requests = routing.take_requests();
+                report.rejected_clients = routing.rejected_clients();
                 // If the connection is closing, the next connection resends the report, except for its request counts.
                 let message = Box::new(AgentMessage::Usage(report));
                 outbox.send(message).await.unwrap_or_default();
@@ -48,7 +49,7 @@ impl UsageReporter {
                 rt::trim_heap();
             };
             let forwarded = async {
-                routing.wait_for_requests().await;
+                routing.wait_for_news().await;
                 rt::sleep(timeouts::REQUESTS_REPORT_DELAY).await;
             };
             let routine = async {

@@ -6,7 +6,8 @@ use aurora_base::clock::{Instant, Now, Timestamp};
 use aurora_base::share::Capacity;
 use aurora_model::{AgentId, InstanceId, JobKey, Resources, TaskId, Traffic};
 use aurora_protocol::usage::{
-    CertificateFault, DiskSpace, FailingVersions, ProcessFailure, REPORT_INTERVAL, UsageReport,
+    CertificateFault, DiskSpace, FailingVersions, ProcessFailure, REPORT_INTERVAL, RejectedClient,
+    UsageReport,
 };
 use aurora_storage::Tables;
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,6 +125,7 @@ pub struct HostUsage {
     pub certificate_expiry: Option<Timestamp>,
     /// By domain.
     pub certificate_faults: BTreeMap<String, CertificateFault>,
+    pub rejected_clients: Vec<RejectedClient>,
     /// The host's tasks, sorted by id.
     pub tasks: Vec<TaskUsage>,
     /// The sum over `tasks`.
@@ -263,6 +265,7 @@ impl UsageStore {
             disks: report.disks,
             certificate_expiry: report.certificate_expiry,
             certificate_faults: report.certificate_faults,
+            rejected_clients: report.rejected_clients,
             totals: Totals::default(),
         };
         for task in &usage.tasks {

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::data::{COPIES_PER_REPORT, DIRECTORIES_PER_REPORT, DataKey, DataOrder, DataReport};
 use crate::routes::Route;
-use crate::usage::{DISKS_PER_REPORT, TASKS_PER_REPORT, UsageReport};
+use crate::usage::{DISKS_PER_REPORT, REJECTED_CLIENTS_PER_REPORT, TASKS_PER_REPORT, UsageReport};
 use aurora_model::{AgentProfile, AgentState, Resources, TaskId, TaskReport};
 use std::borrow::Cow;
 
@@ -81,6 +81,10 @@ fn usage(report: &UsageReport) -> Checked {
     check(
         report.requests.len() <= TASKS_PER_REPORT,
         "number of request counts",
+    )?;
+    check(
+        report.rejected_clients.len() <= REJECTED_CLIENTS_PER_REPORT,
+        "number of rejected clients",
     )?;
     check(report.disks.len() <= DISKS_PER_REPORT, "number of disks")
 }

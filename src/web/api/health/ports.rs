@@ -1,9 +1,12 @@
-//! Finds the ports that other machines or other users can reach although they should not.
+//! Finds the ports that other machines or other users can reach although they should not, and those that reject a user.
 
 use super::Finding;
 use super::cluster::list;
+use crate::expose::CLOSED_PORTS_LEVEL;
 use aurora_engine::view::View;
 use aurora_model::{JobKey, ProblemKind, ScheduleStatus};
+use aurora_protocol::usage::RejectedClient;
+use aurora_scheduler::usage::Usage;
 use aurora_storage::Tables;
 use std::collections::BTreeMap;
 
@@ -96,4 +99,62 @@ fn unrestricted_ports<'a>(tables: &'a Tables, view: &View) -> BTreeMap<&'a JobKe
         }
     }
     found
+}
+
+/// Returns a note for each job whose restricted port has lately rejected a user. That may be intended, so it is no
+/// problem.
+pub(crate) fn rejection_notes(tables: &Tables, view: &View, usage: &Usage) -> Vec<Finding> {
+    let mut by_port = BTreeMap::<u16, Vec<(String, RejectedClient)>>::new();
+    usage.read(|store| {
+        for (_, report) in store.hosts().filter(|_| view.closes_task_ports) {
+            for client in &report.rejected_clients {
+                let clients = by_port.entry(client.port).or_default();
+                clients.push((report.host.clone(), client.clone()));
+            }
+        }
+    });
+    if by_port.is_empty() {
+        return Vec::new();
+    }
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    for task in tables.exposed_tasks() {
+        let expose = task.config.runtime.expose.iter();
+        for exposed in expose.filter(|it| it.is_restricted()) {
+            // A report outlasts the deploy that admits its user.
+            let mut clients = by_port.remove(&exposed.port).unwrap_or_default();
+            clients.retain(|(_, it)| it.user.iter().all(|user| !exposed.users.contains(user)));
+            found.entry(task.job()).or_default().extend(clients);
+        }
+    }
+    let note = |(job, clients): (&JobKey, Vec<(String, RejectedClient)>)| {
+        let (_, first) = clients.first()?;
+        let describe = |(host, it): &(String, RejectedClient)| {
+            let user = it.user.as_deref().unwrap_or("a private network");
+            format!("{user} on {host} at port {}", it.port)
+        };
+        let rejected = Vec::from_iter(clients.iter().map(describe));
+        let detail = format!("rejected {}", list(rejected.iter().map(String::as_str)));
+        let summary = format!("{job} has lately rejected connections to a restricted port");
+        let remedy = rejection_remedy(first, tables.level());
+        let finding = Finding::of_job(ProblemKind::PortBlocked, job, &summary, remedy);
+        Some(finding.with_detail(Some(&detail)).into_note())
+    };
+    found.into_iter().filter_map(note).collect()
+}
+
+fn rejection_remedy(client: &RejectedClient, level: u32) -> String {
+    if client.user.is_none() {
+        return format!(
+            "Let that task connect to localhost:{}, not to a host's address.",
+            client.port
+        );
+    }
+    let otherwise = if level < CLOSED_PORTS_LEVEL {
+        "run 'sudo aurora setting set close_task_ports false', and follow \"Ports\" in upgrade.md"
+    } else {
+        "add the user to its users"
+    };
+    format!(
+        "To admit that user, set http=True in the Expose if the port speaks HTTP. Otherwise {otherwise}."
+    )
 }

@@ -3,6 +3,7 @@
 mod admission;
 mod jobs;
 mod notifications;
+mod ports;
 mod requests;
 mod shares;
 
