@@ -127,7 +127,9 @@ def deploy_and_cut_off_a_host(cluster, edit, home, meanwhile):
 
 def requests_on_a_host_that_was_cut_off_still_count(cluster):
     def fail_requests_and_return(host):
-        host.attempt(f"timeout 12 sh -c 'while sleep 0.1; do curl -s -m 1 localhost:{PORT + 1}/view; done'")
+        # The failures of a single client would count only once.
+        visit = f"curl -s -m 1 --interface 127.0.0.$n 127.0.0.1:{PORT + 1}/view"
+        host.attempt(f"timeout 12 sh -c 'for n in $(seq 2 200); do sleep 0.1; {visit}; done'")
         shell(f"ip link set {host.id} up")
 
     result = deploy_and_cut_off_a_host(cluster, "s/home/bad/", "bad", fail_requests_and_return)
