@@ -166,9 +166,9 @@ pub(super) fn check_second_copy(
     };
     Err(respond::invalid(format!(
         "The role {other} already runs an application '{name}' with such jobs, and the job file names no role. If \
-         this is the same application, set role='{other}' and application='{name}' in the file, and deploy as that \
-         user; see \"Share a role\" in remote.md. For another project, or a second copy with its own cron runs and \
-         data, set role='{own}'."
+         this is the same application, write role='{other}' in its jobs and application='{name}' above them, and \
+         deploy as that user; see \"Share a role\" in remote.md. For another project, or a second copy with its own \
+         cron runs and data, write role='{own}'."
     )))
 }
 
