@@ -5,7 +5,9 @@ use super::updates::{settings, start, version, with_job};
 use super::world::{World, create, key, kill};
 use crate::command::{Command, DeployCommand, JobAction, JobCommand, UpdateChange, UpdateCommand};
 use aurora_base::clock::Timestamp;
-use aurora_model::{AgentId, CronCollisionPolicy, CronOutcome, MilliCpus, TaskState, UpdateStatus};
+use aurora_model::{
+    AgentId, CronCollisionPolicy, CronOutcome, ExposedPort, MilliCpus, TaskState, UpdateStatus,
+};
 use aurora_storage::backup::{Decoder, Encoder, Header};
 use aurora_storage::{
     Application, JobRecord, JobState, Op, Reply, ReplyCode, VersionOp, VersionOutcome as Outcome,
@@ -286,32 +288,41 @@ fn cron_job_is_suspended_reverted_and_resumed() {
 }
 
 #[test]
-fn revert_keeps_the_other_ports_closed() {
-    let mut world = World::new(1);
-    for (text, is_closed) in [("0 2 * * *", false), ("0 3 * * *", true)] {
-        let config = cron_config("j", |it| {
-            it.runtime.isolation = Some(Default::default());
-            it.runtime.closes_other_ports = is_closed;
-        });
-        world.submit(&schedule(
-            config,
-            text,
-            CronCollisionPolicy::KillExisting,
-            1,
-        ));
+fn revert_keeps_the_other_ports_closed_unless_one_was_exposed_since() {
+    let game = ExposedPort {
+        name: "game".to_owned(),
+        port: 7777,
+        is_public: true,
+        check: None,
+        uses_proxy_protocol: false,
+        users: Vec::new(),
+        drain_secs: 0,
+        target: Some(7777),
+        is_http: false,
+    };
+    for (expose, expected) in [(Vec::new(), true), (vec![game], false)] {
+        let mut world = World::new(1);
+        for (text, is_closed, expose) in [
+            ("0 2 * * *", false, Vec::new()),
+            ("0 3 * * *", true, expose),
+        ] {
+            let config = cron_config("j", |it| {
+                it.runtime.isolation = Some(Default::default());
+                (it.runtime.closes_other_ports, it.runtime.expose) = (is_closed, expose.clone());
+            });
+            world.submit(&schedule(
+                config,
+                text,
+                CronCollisionPolicy::KillExisting,
+                1,
+            ));
+        }
+        control(&mut world, JobAction::Revert(None));
+        assert_eq!(numbers(&world), [1, 2, 3]);
+        let tables = world.tables();
+        let reverted = &tables.cron_job(&key("j")).unwrap().job.task;
+        assert_eq!(reverted.runtime.closes_other_ports, expected);
     }
-    control(&mut world, JobAction::Revert(None));
-    assert_eq!(numbers(&world), [1, 2, 3]);
-    let tables = world.tables();
-    assert!(
-        tables
-            .cron_job(&key("j"))
-            .unwrap()
-            .job
-            .task
-            .runtime
-            .closes_other_ports
-    );
 }
 
 #[test]

@@ -82,8 +82,11 @@ fn reverted_config(
     target: &JobVersion,
 ) -> Result<Arc<TaskConfig>, Reply> {
     let mut own = Arc::clone(&target.job.task);
-    // A version from before feature level 10 must not open the ports that the job has closed since.
-    if current.job.task.runtime.closes_other_ports && own.runtime.is_isolated() {
+    // A version from before feature level 10 must not open the ports that the job has closed since. It does need those
+    // for which the job has got an `Expose`.
+    let runtime = &current.job.task.runtime;
+    let is_kept = |target| own.runtime.targets().any(|it| it == target);
+    if runtime.closes_other_ports && own.runtime.is_isolated() && runtime.targets().all(is_kept) {
         Arc::make_mut(&mut own).runtime.closes_other_ports = true;
     }
     let own = &own;
