@@ -15,8 +15,8 @@ use std::sync::Arc;
 #[error("'{0}' is not ROLE:PORT with a port from 1 to 1023")]
 pub struct InvalidGrant(String);
 
-/// The feature level at which a job can store that its other ports are closed, and the users of a port.
-pub(crate) const CLOSED_PORTS_LEVEL: u32 = 10;
+/// The feature level at which a job can store that its other ports are closed.
+const OTHER_PORTS_LEVEL: u32 = 10;
 const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 const DEFAULT_OBSERVER_PORT: u16 = 1_338;
 
@@ -132,7 +132,7 @@ impl Api {
     /// An isolated task is in the host's network, with its other ports closed.
     pub(super) fn choose_network(&self, config: &mut TaskConfig) {
         config.runtime.closes_other_ports =
-            config.runtime.is_isolated() && self.scheduler.tables().level() >= CLOSED_PORTS_LEVEL;
+            config.runtime.is_isolated() && self.scheduler.tables().level() >= OTHER_PORTS_LEVEL;
         let has_default = |it: &TaskConfig| {
             it.runtime.image_process.is_some()
                 && !it.container.has_parameter(&DockerParameter::NETWORK)

@@ -2,7 +2,6 @@
 
 use super::Finding;
 use super::cluster::list;
-use crate::expose::CLOSED_PORTS_LEVEL;
 use aurora_engine::view::View;
 use aurora_model::{JobKey, ProblemKind, ScheduleStatus};
 use aurora_protocol::usage::RejectedClient;
@@ -135,26 +134,18 @@ pub(crate) fn rejection_notes(tables: &Tables, view: &View, usage: &Usage) -> Ve
         let rejected = Vec::from_iter(clients.iter().map(describe));
         let detail = format!("rejected {}", list(rejected.iter().map(String::as_str)));
         let summary = format!("{job} has lately rejected connections to a restricted port");
-        let remedy = rejection_remedy(first, tables.level());
+        let remedy = rejection_remedy(first);
         let finding = Finding::of_job(ProblemKind::PortBlocked, job, &summary, remedy);
         Some(finding.with_detail(Some(&detail)).into_note())
     };
     found.into_iter().filter_map(note).collect()
 }
 
-fn rejection_remedy(client: &RejectedClient, level: u32) -> String {
-    if client.user.is_none() {
-        return format!(
-            "Let that task connect to localhost:{}, not to a host's address.",
-            client.port
-        );
+fn rejection_remedy(client: &RejectedClient) -> String {
+    match client.user {
+        Some(_) => "To admit that user, set http=True in the Expose if the port speaks HTTP. Otherwise add the \
+                    user to its users."
+            .to_owned(),
+        None => format!("Let that task connect to localhost:{}, not to a host's address.", client.port),
     }
-    let otherwise = if level < CLOSED_PORTS_LEVEL {
-        "run 'sudo aurora setting set close_task_ports false', and follow \"Ports\" in upgrade.md"
-    } else {
-        "add the user to its users"
-    };
-    format!(
-        "To admit that user, set http=True in the Expose if the port speaks HTTP. Otherwise {otherwise}."
-    )
 }

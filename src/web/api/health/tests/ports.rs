@@ -44,14 +44,12 @@ fn notes(cluster: &Cluster) -> Vec<Finding> {
 #[test]
 fn rejected_user_is_a_note_until_it_is_admitted() {
     let mut cluster = rejecting(&["shop"]);
-    assert_eq!(cluster.find(K::PortBlocked), None);
     let note = notes(&cluster).remove(0).problem;
     assert_eq!(
         note.detail.as_deref(),
         Some("rejected blog on a at port 6379")
     );
-    // Below level 10, a deploy with `users` would be rejected.
-    assert!(note.remedy.contains("close_task_ports false"), "{note:?}");
+    assert_eq!(note.severity, Severity::Note);
     cluster.view.closes_task_ports = false;
     assert_eq!(notes(&cluster), []);
     assert_eq!(notes(&rejecting(&["blog"])), []);
