@@ -449,11 +449,12 @@ fi
   init script kills a scheduler after 20 seconds, and its status action exits
   with 4 if an ordinary user cannot tell.
 - An exposed port that is neither HTTP nor public admits only its role and root,
-  from the upgrade of each host on. If other roles or users connect to it,
-  follow the steps in upgrade.md, which add users=[...] or http=True to its
-  Expose. Other hosts reach the task's own port only if it equals the exposed
-  port or is announced, and images in a private network must use localhost. The
-  ports of aurora run admit only its role and root.
+  from the upgrade on. A port whose target is 80, 443 or 8080 counts as HTTP. If
+  other roles or users connect to another port, follow the steps in upgrade.md,
+  which add users=[...] or http=True to its Expose. aurora doctor lists the
+  rejected users. Other hosts reach the task's own port only if it equals the
+  exposed port or is announced, and images in a private network must use
+  localhost. The ports of aurora run admit only its role and root.
 - At level 10, the next deploy that changes an isolated job closes the TCP ports
   that it neither exposes nor announces to machines outside the cluster. aurora
   doctor lists them beforehand. Give those that must stay open an Expose with

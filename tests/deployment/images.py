@@ -57,7 +57,12 @@ def four_images_serve(cluster):
     host.run(rf"sed -E 's/(nginx|redis):[0-9.]+/\1/' {EXAMPLE} > images.aurora; cp /srv/stores.aurora .", "shop")
     host.run("echo secret | aurora secret set local/shop/prod/db", "shop")
     host.run("aurora deploy images.aurora & aurora deploy stores.aurora; wait $!", "shop")
-    assert "Welcome to nginx" in host.run("curl -fsS localhost:8080")
+    # A proxy of another user reaches the web server, but not the databases.
+    other = "setpriv --reuid=www-data --regid=www-data --clear-groups"
+    assert "Welcome to nginx" in host.run(f"{other} curl -fsS localhost:8080")
+    for port in 6379, 15432:
+        host.run(f"bash -c ': </dev/tcp/127.0.0.1/{port}'", "shop")
+        assert "refused" in host.attempt(f"{other} bash -c ': </dev/tcp/127.0.0.1/{port}'").stderr
     assert host.run("curl -fsS localhost:8090/count") == "1"
     host.run(f"{PSQL} 'CREATE TABLE orders AS SELECT 42'")
     assert redis(host, "set order 42") == "OK"

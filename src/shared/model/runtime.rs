@@ -653,7 +653,10 @@ impl ExposedPort {
 
     /// Whether only the job's role, root and [`Self::users`] may connect. An HTTP port is open to proxies of any user.
     pub fn is_restricted(&self) -> bool {
-        !self.is_public && !self.speaks_http()
+        // The name `http` proves nothing: messages suggest it for any port.
+        let is_site =
+            self.users.is_empty() && self.target.is_some_and(super::software::is_web_port);
+        !self.is_public && !self.speaks_http() && !is_site
     }
 
     /// Whether the task listens on a fixed port that clients are not told, so that they need the forwarder.

@@ -58,17 +58,14 @@ pub struct Route {
     pub is_watched: bool,
     /// The names under which the edge serves the port. While a job changes its port, both routes have them.
     pub domains: BTreeSet<String>,
+    /// See [`ExposedPort::is_restricted`], which needs fields that `exposed` omits.
+    pub is_restricted: bool,
     /// For a restricted port: the task ports behind it that other hosts may be able to reach, from the time at which
     /// they are assigned. Only the client's host knows the client's user.
     pub task_ports: Vec<(AgentId, u16)>,
 }
 
 impl Route {
-    /// Like [`ExposedPort::is_restricted`].
-    pub fn is_restricted(&self) -> bool {
-        !self.is_http && self.exposed.is_restricted()
-    }
-
     /// All targets.
     pub fn all_backends(&self) -> impl Iterator<Item = &Backend> {
         self.backends.iter().chain(&self.linked)
@@ -133,7 +130,7 @@ tagged_struct! {
     BlockedPort { 0 port, 1 reason, 2 is_open }
     Route {
         0 job, 1 exposed, 2 backends, 3 linked, 4 peers, 5 is_host_local, 6 is_http, 7 is_watched, 8 domains,
-        9 task_ports,
+        9 task_ports, 10 is_restricted,
     }
     RouteTable { 0 routes, 1 closes_task_ports, 2 hosts, 3 agent_key, 4 kept_ports, 5 stops }
     KeptPort { 0 role, 1 is_public }

@@ -26,7 +26,7 @@ impl Supervisor {
             self.listeners.is_public(route.exposed.port).is_some()
                 || local::is_forwarded(route, tasks, fixed) && !taken.contains(&route.exposed.port)
         };
-        let held = routes.filter(|it| it.is_restricted()).filter(is_held);
+        let held = routes.filter(|it| it.is_restricted).filter(is_held);
         held.map(|it| it.exposed.port).collect()
     }
 

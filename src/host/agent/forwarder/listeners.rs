@@ -341,6 +341,7 @@ mod tests {
             is_http: false,
             is_watched: false,
             domains: Default::default(),
+            is_restricted: false,
             task_ports: Vec::new(),
         }
     }

@@ -51,7 +51,7 @@ pub(super) fn hosts<'a>(table: &'a RouteTable, own: &AgentId) -> BTreeSet<&'a st
 
 /// Returns who may connect to a route's port, unless everyone may.
 pub(super) fn clients(table: &RouteTable, route: &Route) -> Option<control::Clients> {
-    let is_restricted = table.closes_task_ports && route.is_restricted();
+    let is_restricted = table.closes_task_ports && route.is_restricted;
     is_restricted.then(|| control::Clients::new(&route.job, &route.exposed.users))
 }
 

@@ -462,6 +462,7 @@ fn route_of<'a>(
         is_http: exposed.is_http,
         is_watched: false,
         domains: BTreeSet::new(),
+        is_restricted: exposed.is_restricted(),
         task_ports: Vec::new(),
     });
     if route.job == config.job && config.runtime.domain_port() == Some(exposed.port) {

@@ -665,6 +665,23 @@ mod tests {
     }
 
     #[test]
+    fn target_of_a_web_server_opens_a_port_but_its_name_does_not() {
+        let mut exposed = validate(false, |_| {}).unwrap().expose.remove(0);
+        (exposed.check, exposed.is_public, exposed.is_http) = (None, false, false);
+        exposed.name = "http".to_owned();
+        for (target, users, expected) in [
+            (Some(80), None, false),
+            (Some(8080), None, false),
+            (Some(80), Some("shop"), true),
+            (Some(6379), None, true),
+            (None, None, true),
+        ] {
+            (exposed.target, exposed.users) = (target, Vec::from_iter(users.map(str::to_owned)));
+            assert_eq!(exposed.is_restricted(), expected, "{exposed:?}");
+        }
+    }
+
+    #[test]
     fn has_stop_signal_follows_the_executor_data() {
         assert!(validate(false, |_| {}).unwrap().has_stop_signal);
         let without = validate(false, |it| {

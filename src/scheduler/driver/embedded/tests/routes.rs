@@ -25,6 +25,7 @@ fn table(port: u16) -> Arc<RouteTable> {
         is_http: false,
         is_watched: false,
         domains: Default::default(),
+        is_restricted: false,
         task_ports: Vec::new(),
     }];
     Arc::new(RouteTable {
