@@ -288,7 +288,7 @@ fn cron_job_is_suspended_reverted_and_resumed() {
 }
 
 #[test]
-fn revert_keeps_the_other_ports_closed_unless_one_was_exposed_since() {
+fn revert_keeps_the_other_ports_closed_unless_one_was_made_public_since() {
     let game = ExposedPort {
         name: "game".to_owned(),
         port: 7777,
@@ -300,7 +300,15 @@ fn revert_keeps_the_other_ports_closed_unless_one_was_exposed_since() {
         target: Some(7777),
         is_http: false,
     };
-    for (expose, expected) in [(Vec::new(), true), (vec![game], false)] {
+    let private = ExposedPort {
+        is_public: false,
+        ..game.clone()
+    };
+    for (expose, expected) in [
+        (Vec::new(), true),
+        (vec![private], true),
+        (vec![game], false),
+    ] {
         let mut world = World::new(1);
         for (text, is_closed, expose) in [
             ("0 2 * * *", false, Vec::new()),

@@ -83,10 +83,15 @@ fn reverted_config(
 ) -> Result<Arc<TaskConfig>, Reply> {
     let mut own = Arc::clone(&target.job.task);
     // A version from before feature level 10 must not open the ports that the job has closed since. It does need those
-    // for which the job has got an `Expose`.
+    // for which the job has got a public `Expose`.
     let runtime = &current.job.task.runtime;
+    let mut public = runtime
+        .expose
+        .iter()
+        .filter(|it| it.is_public)
+        .filter_map(|it| it.target);
     let is_kept = |target| own.runtime.targets().any(|it| it == target);
-    if runtime.closes_other_ports && own.runtime.is_isolated() && runtime.targets().all(is_kept) {
+    if runtime.closes_other_ports && own.runtime.is_isolated() && public.all(is_kept) {
         Arc::make_mut(&mut own).runtime.closes_other_ports = true;
     }
     let own = &own;
