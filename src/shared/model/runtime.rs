@@ -653,9 +653,8 @@ impl ExposedPort {
 
     /// Whether only the job's role, root and [`Self::users`] may connect. An HTTP port is open to proxies of any user.
     pub fn is_restricted(&self) -> bool {
-        // The name `http` proves nothing: messages suggest it for any port.
-        let is_site =
-            self.users.is_empty() && self.target.is_some_and(super::software::is_web_port);
+        // IANA has assigned these numbers to HTTP. The name `http` proves nothing: messages suggest it for any port.
+        let is_site = self.users.is_empty() && matches!(self.target, Some(80 | 443 | 8080));
         !self.is_public && !self.speaks_http() && !is_site
     }
 

@@ -60,9 +60,8 @@ pub fn is_restored_as_database(runtime: &RuntimeConfig) -> bool {
     runtime.own_data().next().is_some() && runtime.site().is_none()
 }
 
-/// Whether IANA has assigned a port to HTTP.
 pub fn is_web_port(number: u16) -> bool {
-    [80, 443, 8080].contains(&number)
+    [80, 443].contains(&number)
 }
 
 fn is_website(port: &ExposedPort) -> bool {

@@ -350,8 +350,8 @@ fn ports_note(results: &[Inspected<'_>]) -> Option<Problem> {
         None => format!("Expose('NAME', {0}, target={0})", ports[0]),
     };
     let remedy = format!(
-        "Make it listen on 127.0.0.1, or add {expose}, which admits only the job's role, unless it has http=True for \
-         all users of the hosts, or public=True."
+        "Make it listen on 127.0.0.1, or add {expose}, which closes it to other machines unless it has public=True. \
+         For who can connect then, see expose.md."
     );
     let summary = "has a port that is open to other machines";
     Some(note(PORTS_NOTE, task.job(), summary, detail, remedy))
